@@ -157,7 +157,8 @@ let package = Package(
             "ActorHost", in: "Actors",
             [
                 "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "TimerCore", "ScheduleCore",
-                "ClientProtocol", "PartitionStore", "ActorDatabase", "CAllocator", "CGuests", deque, logging,
+                "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CAllocator", "CGuests",
+                deque, logging,
             ]),
 
         host("StoreInMemory", in: "Actors", ["ActorHost", "PartitionStore"]),
@@ -244,7 +245,7 @@ let package = Package(
             "OperatorCommands", in: "Tools",
             [
                 "ApusClient", "HTTPCalls", "ClientProtocol", "SQLValues", "SQLiteDriver", "PartitionStore",
-                arguments,
+                "DurableFiles", "WorkflowCore", arguments,
             ] + nio),
         program(
             "LoadVerifier", in: "Tools",
@@ -378,8 +379,9 @@ let package = Package(
             "NodeTests", in: "API",
             [
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore",
-                "ClientProtocol", "MeshProtocol", "PlacementCore", "WorkflowCore", logging,
-            ]),
+                "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
+                "MeshProtocol", "PlacementCore", "WorkflowCore", logging,
+            ] + nio),
         tests("ReadmeTests", in: "API", ["Apus", "ApusHTTP", "ApusNode", "ApusClient", "ApusTesting"]),
 
         tests("OperatorTests", in: "Tools", ["OperatorCommands", "HTTPCalls", "ClientProtocol", arguments]),
@@ -392,7 +394,8 @@ let package = Package(
         tests(
             "BackupTests", in: "Tools",
             [
-                "NodeAssembly", "Apus", "ApusClient", "ClientProtocol", "OperatorCommands", "PartitionStore",
+                "NodeAssembly", "Apus", "ApusClient", "ClientProtocol", "OperatorCommands", "ActorHost",
+                "PartitionStore",
                 "SQLiteDriver", logging,
             ]),
         tests("OutsideWorldTests", in: "Tools", ["OutsideWorldServer"]),

@@ -109,3 +109,36 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: ticket }
             exp_annotations: { summary: "the last backup of b:7420 is older than two days" }
+  - name: apus_partitions_at_risk rises after 20 minutes
+    interval: 1m
+    input_series:
+      - { series: 'apus_partitions_at_risk{job="apus", instance="a:7420"}', values: 0x20 7x20 }
+    alert_rule_test:
+      - { eval_time: 22m, alertname: ApusPartitionsAtRisk }
+      - eval_time: 35m
+        alertname: ApusPartitionsAtRisk
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus }
+            exp_annotations: { summary: "7 partitions lack a copy" }
+  - name: apus_commit_lag_seconds rises after 20 minutes
+    interval: 1m
+    input_series:
+      - { series: 'apus_commit_lag_seconds{job="apus", instance="a:7420"}', values: 0x20 3x20 }
+    alert_rule_test:
+      - { eval_time: 22m, alertname: ApusCommitsLag }
+      - eval_time: 35m
+        alertname: ApusCommitsLag
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "commits of a:7420 wait for more than a second" }
+  - name: apus_timer_lateness_seconds rises after 20 minutes
+    interval: 1m
+    input_series:
+      - { series: 'apus_timer_lateness_seconds{job="apus", instance="a:7420"}', values: 0x20 60x20 }
+    alert_rule_test:
+      - { eval_time: 22m, alertname: ApusTimersLate }
+      - eval_time: 35m
+        alertname: ApusTimersLate
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "timers of a:7420 are more than 30 seconds late" }

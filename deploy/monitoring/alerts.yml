@@ -15,6 +15,24 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} partitions have no owner: their actors cannot be reached"
+      - alert: ApusPartitionsAtRisk
+        expr: max by (job) (apus_partitions_at_risk) > 0
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} partitions lack a copy"
+      - alert: ApusCommitsLag
+        expr: apus_commit_lag_seconds > 1
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "commits of {{ $labels.instance }} wait for more than a second"
+      - alert: ApusTimersLate
+        expr: apus_timer_lateness_seconds > 30
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "timers of {{ $labels.instance }} are more than 30 seconds late"
       - alert: ApusBacklog
         expr: apus_backlog_bytes > 256 * 1024 * 1024
         for: 5m

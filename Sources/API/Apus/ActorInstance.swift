@@ -53,6 +53,8 @@ package protocol ActorKindDefinition: Sendable {
     func validate(input: [UInt8], of action: String) throws(ActorError)
     func makeInstance(key: ActorKey, database: any DatabaseSource) -> any ActorInstance
     var migrations: [SQL] { get }
+    /// nil: the token alone decides.
+    var authorize: AuthorizeRule? { get }
     /// What its author wrote and nobody reads, a sentence each.
     var slips: [String] { get }
     /// What the declarations say of their types.
@@ -213,7 +215,7 @@ struct KindDefinition<Definition: DurableActor>: ActorKindDefinition {
             ]
         }
         return MisnamedGroups.sentences(about: Definition.self, name)
-            + UncalledMethods.sentences(about: Definition.self, name)
+            + UncalledMethods.sentences(about: Definition.self, name) + authorizeSlips
             + empty(Definition.Actions.self, "Actions")
             + empty(Definition.Queues.self, "Queues") + empty(Definition.Events.self, "Events")
     }

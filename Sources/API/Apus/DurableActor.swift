@@ -1,3 +1,4 @@
+import AccessCore
 import ClientProtocol
 import SQLValues
 
@@ -27,6 +28,8 @@ public protocol DurableActor: Sendable {
     associatedtype Events: Declarations = NoDeclarations
     /// What `run` returns: nothing, or something that is `Codable`, up to 256 KiB of JSON.
     associatedtype RunOutput = NoOutput
+    /// What `authorize` returns: a `Bool`, or nothing if it refuses by throwing.
+    associatedtype AuthorizeOutput = NoAuthorization
 
     /// Limits and times of this kind.
     var options: ActorOptions { get }
@@ -50,6 +53,13 @@ public protocol DurableActor: Sendable {
     /// Called once for each failure for good: of a step, of what undoes one, of the run. The turn commits
     /// with the record of the failure; if it throws, it changes nothing, and the run goes on all the same.
     func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) throws
+
+    /// Decides whether a caller from outside may do what its token allows.
+    ///
+    /// Returning false refuses with `access.forbidden`; a thrown `ActorError` reaches the caller whole. The
+    /// node that takes the request asks before the actor is made or woken, so there is no state to read.
+    /// Other actors, and tokens with the scope `operate`, are not asked about.
+    func authorize(_ caller: Caller, _ request: AccessRequest) throws -> AuthorizeOutput
 
     /// The actor's durable workflow. Started when the actor is created; after a hibernation, a crash or a
     /// move it is executed again, and each recorded operation answers from its record (W2, W5).
@@ -90,6 +100,12 @@ extension DurableActor {
     public typealias Query<Output: Codable & Sendable> = ActorQuery<Self, Output>
 }
 
+extension DurableActor where AuthorizeOutput == NoAuthorization {
+    public func authorize(_ caller: Caller, _ request: AccessRequest) throws -> NoAuthorization {
+        NoAuthorization()
+    }
+}
+
 extension DurableActor where RunOutput == NoOutput {
     public func run(_ workflow: inout Workflow<Self>) async throws -> NoOutput {
         let body: (inout Workflow<Self>) async throws -> Void = { try await run(&$0) }
@@ -118,6 +134,8 @@ public protocol Declarations: Sendable { init() }
 /// The kinds that a node serves; the names of the properties are the names of the kinds.
 public protocol Registry: Sendable { init() }
 
+/// Marks a kind without `authorize`.
+public struct NoAuthorization: Sendable {}
 public struct NoState: DurableState { public init() {} }
 public struct NoDeclarations: Declarations { public init() {} }
 public struct NoInput: Codable, Sendable { public init() {} }

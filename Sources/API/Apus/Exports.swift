@@ -1,4 +1,7 @@
 // Types of lower floors that a user of this module names, so that `import Apus` is all that an actor needs.
+@_exported import struct AccessCore.AccessRequest
+@_exported import struct AccessCore.AccessScopes
+@_exported import struct AccessCore.Caller
 @_exported import struct ClientProtocol.ActorError
 @_exported import struct Identifiers.ActorKey
 @_exported import struct SQLValues.DatabaseError

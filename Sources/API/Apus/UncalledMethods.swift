@@ -12,9 +12,7 @@ import Darwin
 /// type. Optimised programs, and private types, have none.
 enum UncalledMethods {
     static func sentences<Definition: DurableActor>(about type: Definition.Type, _ kind: String) -> [String] {
-        guard _isDebugAssertConfiguration(), let name = _mangledTypeName(type),
-            name.utf8.allSatisfy({ 0x20..<0x7F ~= $0 })
-        else { return [] }
+        guard let name = mangledName(of: type) else { return [] }
         var sentences: [String] = []
         let creating = methods(of: name, "8onCreate_5input")
         // `Sg` is an optional, `t` the end of the parameters.
@@ -31,6 +29,18 @@ enum UncalledMethods {
                     + "`func run(_ workflow: inout Workflow<Self>) async throws`")
         }
         return sentences
+    }
+
+    /// Whether the type is known to have a method of that name.
+    static func exists(_ method: String, in type: Any.Type) -> Bool {
+        mangledName(of: type).map { !methods(of: $0, "\(method.count)\(method)").isEmpty } ?? false
+    }
+
+    private static func mangledName(of type: Any.Type) -> String? {
+        guard _isDebugAssertConfiguration(), let name = _mangledTypeName(type),
+            name.utf8.allSatisfy({ 0x20..<0x7F ~= $0 })
+        else { return nil }
+        return name
     }
 
     /// What follows the beginning of a method's name in the compiler's spelling.

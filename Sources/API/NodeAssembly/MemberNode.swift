@@ -128,6 +128,7 @@ public final class MemberNode: Sendable {
         service.wait(for: .startingInCluster)
         let member: ClusterMember
         do { member = try await start(membership) } catch { throw NodeFailure(error) }
+        await member.renewCertificates(in: administrator.directory, logger: settings.logger)
         let isStopped = phase.withLock { phase in
             if case .stopped = phase { return true }
             phase = .member(member)
@@ -146,7 +147,7 @@ public final class MemberNode: Sendable {
         guard var storage = directory.storeConfiguration else { throw MembershipError.busy }
         if let limit = settings.cluster.journalBytesMax { storage.journalBytesMax = limit }
         let store = try PartitionStore.open(storage, holding: directory.lock)
-        if let warning = administrator.certificateWarning { settings.logger.error("\(warning)") }
+        if let warning = administrator.certificateWarning { settings.logger.warning("\(warning)") }
         var member = MemberConfiguration(
             credentials: membership.credentials, listen: settings.cluster.mesh,
             profile: administrator.profile, peers: membership.peers,
@@ -164,7 +165,9 @@ public final class MemberNode: Sendable {
                 backups.begin(
                     NodeBackups(
                         host, store, directory.path,
-                        meshExpiry: Double(membership.certificateExpiry.rawValue) / 1e6))
+                        meshExpiry: { [weak directory] in
+                            directory?.membership.map { Double($0.certificateExpiry.rawValue) / 1e6 }
+                        }))
                 return host
             }, onFailure: { settings.onFailure(.member($0)) })
     }

@@ -40,6 +40,10 @@ extension NodeConfiguration {
     func clientGateway(_ kinds: [any ActorKindDefinition], _ logger: Logger) -> GatewayConfiguration {
         var gateway = gateway.telling(of: kinds)
         gateway.audit = AuditTrail(path: dataDirectory + "/audit.jsonl", logger: logger)
+        for kind in kinds {
+            guard let authorizer = Authorizer(kind, logger: logger) else { continue }
+            gateway.access.authorizers[kind.name] = { authorizer.ask($0, $1, $2) }
+        }
         return gateway
     }
 }

@@ -29,15 +29,18 @@ final class NodeBackups: BackupSource {
 
     private let directory: String
     /// When the certificate for other nodes ends, in seconds since 1970.
-    private let meshExpiry: Double?
+    private let meshExpiry: @Sendable () -> Double?
 
-    init(_ host: ActorHost, _ store: PartitionStore, _ directory: String, meshExpiry: Double? = nil) {
+    init(
+        _ host: ActorHost, _ store: PartitionStore, _ directory: String,
+        meshExpiry: @escaping @Sendable () -> Double? = { nil }
+    ) {
         (self.host, self.store, self.directory, self.meshExpiry) = (host, store, directory, meshExpiry)
     }
 
     func figures() -> [NodeFigure] {
         StoreFigures(store: store, directory: directory).all()
-            + (meshExpiry.map { [.certificateExpiry("mesh", $0)] } ?? [])
+            + (meshExpiry().map { [.certificateExpiry("mesh", $0)] } ?? [])
     }
 
     func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload {

@@ -17,8 +17,12 @@ struct StoreFigures: Sendable {
                 store.commitSeconds),
             NodeFigure(
                 "apus_journal_bytes", .gauge, "The journal with its write-ahead log.",
-                Double(["", "-wal"].reduce(0) { $0 + Self.size(directory + "/lanes/0/journal.db" + $1) })),
+                Double(Self.databaseSize(directory + "/lanes/0/journal.db"))),
         ]
+        let tables = ((try? FileManager.default.contentsOfDirectory(atPath: directory + "/parts")) ?? [])
+            .reduce(0) { $0 + Self.databaseSize("\(directory)/parts/\($1)/state.db") }
+        figures.append(
+            NodeFigure("apus_tables_bytes", .gauge, "The tables of all partitions.", Double(tables)))
         var disk = statvfs()
         if statvfs(directory, &disk) == 0 {
             let block = Double(disk.f_frsize)
@@ -38,6 +42,8 @@ struct StoreFigures: Sendable {
         }
         return figures
     }
+
+    private static func databaseSize(_ path: String) -> Int { size(path) + size(path + "-wal") }
 
     private static func size(_ path: String) -> Int {
         var facts = stat()

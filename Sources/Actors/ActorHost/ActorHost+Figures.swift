@@ -1,9 +1,37 @@
 import ClientProtocol
 import Identifiers
+import TimeAndChance
 import TimerCore
+import WorkflowCore
 
 extension ActorHost {
     public func figures() async -> [NodeFigure] {
+        let now = shards[0].clock.reading().wall
+        return await counts() + delays() + census.figures(of: servedPartitions(), in: store, at: now)
+    }
+
+    private func delays() async -> [NodeFigure] {
+        var all = Shard.Delays()
+        for shard in shards {
+            let own = await shard.executor.run { shard.delays }
+            all.timerMicros = max(all.timerMicros, own.timerMicros)
+            all.commitMicros = max(all.commitMicros, own.commitMicros)
+            all.records += own.records
+        }
+        return [
+            NodeFigure(
+                "apus_timer_lateness_seconds", .gauge, "How long the earliest timer has been due.",
+                Double(all.timerMicros) / 1e6),
+            NodeFigure(
+                "apus_commit_lag_seconds", .gauge, "The longest wait of a partition for its next commit.",
+                Double(all.commitMicros) / 1e6),
+            NodeFigure(
+                "apus_uncommitted_records", .gauge, "Records that not all copies in sync have on disk.",
+                Double(all.records)),
+        ]
+    }
+
+    private func counts() async -> [NodeFigure] {
         var total = HostCounters()
         var (live, timers, stalled, unreadable) = ([String: Int](), 0, 0, 0)
         for shard in shards {
@@ -57,5 +85,26 @@ extension ActorHost {
             ("messages_undelivered", "Messages that no actor has taken.", total.messagesUndelivered),
         ]
         return figures + counters.map { NodeFigure("apus_\($0.0)_total", .counter, $0.1, Double($0.2)) }
+    }
+}
+
+extension Shard {
+    fileprivate struct Delays {
+        var timerMicros: UInt64 = 0
+        var commitMicros: UInt64 = 0
+        var records: UInt64 = 0
+    }
+
+    fileprivate var delays: Delays {
+        var delays = Delays()
+        let now = reading.wall.rawValue
+        // An actor that is to wake at once has no time to be late for.
+        if case .at(let due) = WakeTime(stored: timers.next()), due < now { delays.timerMicros = now - due }
+        for log in partitions.values where !log.isCommitted {
+            delays.records += log.position.rawValue - log.committed.rawValue
+            delays.commitMicros = max(
+                delays.commitMicros, reading.monotonic - min(reading.monotonic, log.waitingSince))
+        }
+        return delays
     }
 }

@@ -18,6 +18,7 @@ public final class ActorHost: ActorService {
     private let definitions: [String: any ActorKindDefinition]
     private let nextToken = Atomic<UInt64>(1)
     let logger: Logger
+    let census = Census()
     private let startedAt: Timestamp
     private let patience: Duration
     /// Which actor a subscription belongs to, to find its shard again.

@@ -54,6 +54,8 @@ package protocol HostStore: AnyObject, Sendable {
     func heads(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor]
+    /// Shows the runs and the waiting messages of a partition, from any thread.
+    func survey(_ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void) throws(StoreError)
     func close() throws(StoreError)
 }
 
@@ -88,6 +90,18 @@ extension HostStore {
     }
 
     package var takesStateEdits: Bool { true }
+
+    /// For stores in memory.
+    package func survey(
+        _ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void
+    ) throws(StoreError) {
+        for actor in try actors(in: partition, kind: nil, limit: .max, after: nil) {
+            visit(actor.address.kind.name, .run(actor.run))
+            for item in try items(of: actor.id, in: partition, space: .message) {
+                visit(actor.address.kind.name, .message(item.body))
+            }
+        }
+    }
 
     /// For stores in memory.
     package func heads(

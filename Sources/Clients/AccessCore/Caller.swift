@@ -18,10 +18,15 @@ public struct Caller: Hashable, Sendable {
         grant = nil
     }
 
+    /// A caller with a token of that name, for tests of `authorize`.
+    public init(name: String, scopes: AccessScopes = .call) {
+        self.init(scopes: scopes)
+        self.name = name
+    }
+
     /// Whoever has the token of an operator.
     public init(operator name: String) {
-        self.init(scopes: .all)
-        self.name = name
+        self.init(name: name, scopes: .all)
     }
 
     public init(_ grant: AccessGrant) {

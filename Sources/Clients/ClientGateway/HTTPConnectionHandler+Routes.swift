@@ -73,7 +73,7 @@ extension HTTPConnectionHandler {
             ) { (body) throws(ActorError) in try await cluster.perform(operation, body) }
         case .success(.access), .success(.backup), .success(.audit): operate(exchange)
         case .success(.list(let kind, let after, let limit, let filter)):
-            fetch(needing: .read, of: kind) { service throws(ActorError) in
+            fetch(needing: gateway.access.scope(forListing: kind), of: kind) { service throws(ActorError) in
                 let looksAt = filter.statuses.isEmpty ? limit : ActorFilter.lookedAtMax
                 let page = try await service.list(kind: kind, after: after, limit: looksAt)
                 return filter == ActorFilter() ? page : try filter.pick(from: page, limit: limit)

@@ -151,11 +151,19 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         do throws(ActorError) {
             request = try exchange.actorRequest(address, verb)
         } catch { return answer(HTTPAnswer(error)) }
+        let isAsked = gateway.access.askKind(
+            of: address, about: .init(request.operation), exchange.pass,
+            reply: inbox.verdictHandler(for: self) { self.submit(request, exchange, $0) })
+        if !isAsked { submit(request, exchange, .notAsked) }
+    }
+
+    private func submit(_ request: ActorRequest, _ exchange: HTTPExchange, _ verdict: KindVerdict) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let number = exchange.number
         let token: RequestToken
         do throws(ActorError) {
-            token = try gateway.submit(request, showing: exchange.pass, from: self.address) {
+            token = try gateway.submit(request, showing: exchange.pass, from: self.address, verdict: verdict)
+            {
                 [inbox] result in inbox.post(.reply(id: number, result), to: receiver)
             }
         } catch {
@@ -230,6 +238,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             if case .success(.metrics) = exchange.route { found.type = NodeFigure.mediaType }
             answer(found)
         case .document(.failure(let error)): answer(HTTPAnswer(error))
+        case .verdict(let verdict, let then): then.value(verdict)
         case .event, .map: break
         }
     }
@@ -315,12 +324,22 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     func stream(
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.Subscribing, unlessActor other: ActorAddress?
     ) {
+        let isAsked = gateway.access.askKind(
+            of: asked.actor, about: .init(event: asked.event), exchange.pass,
+            reply: inbox.verdictHandler(for: self) { self.stream(exchange, asked, other, $0) })
+        if !isAsked { stream(exchange, asked, other, .notAsked) }
+    }
+
+    private func stream(
+        _ exchange: HTTPExchange, _ asked: SubscriptionTable.Subscribing, _ other: ActorAddress?,
+        _ verdict: KindVerdict
+    ) {
         guard let context else { return }
         guard !isStopping else { return answer(HTTPAnswer(.stopping)) }
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let stream = EventStream(gateway, inbox, showing: exchange.pass, deliveringTo: receiver)
         do throws(ActorError) {
-            try gateway.access.admit(exchange.pass, toEvents: asked.event, of: asked.actor)
+            try gateway.access.admit(exchange.pass, toEvents: asked.event, of: asked.actor, verdict: verdict)
             try stream.subscribe(asked)
         } catch {
             guard error.group == "event", let other else { return answer(HTTPAnswer(error)) }

@@ -7,6 +7,7 @@ enum Delivery: Sendable {
     case reply(id: UInt64, Result<ActorReply, ActorError>)
     /// Of a subscription, and how often that had been paused when it was made.
     case event(id: UInt64, pauses: Int, EventDelivery)
+    case verdict(KindVerdict, then: NIOLoopBound<(KindVerdict) -> Void>)
     case document(Result<Payload, ActorError>)
     case map(id: UInt64, Result<Payload, ActorError>)
 }
@@ -47,6 +48,14 @@ final class LoopInbox: Sendable {
             return state.entries.count == 1
         }
         if isFirst { loop.execute { self.drain() } }
+    }
+
+    /// Makes a callback for any thread of one that belongs to the loop. To be called there.
+    func verdictHandler(
+        for receiver: any DeliveryReceiver, _ then: @escaping (KindVerdict) -> Void
+    ) -> @Sendable (KindVerdict) -> Void {
+        let (receiver, then) = (NIOLoopBound(receiver, eventLoop: loop), NIOLoopBound(then, eventLoop: loop))
+        return { self.post(.verdict($0, then: then), to: receiver) }
     }
 
     /// Drops what still comes: the connections are gone and the loop is about to end.

@@ -1,3 +1,4 @@
+import AccessCore
 import ClientProtocol
 import Identifiers
 import Logging
@@ -43,6 +44,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     private var mapQuestions: [UInt64: Task<Void, Never>] = [:]
     var isInBurst = false
     private var isReading = false
+    /// A kind decides about a frame. The connection reads no more, and later frames keep their order.
+    private var awaitsVerdict = false
+    private var heldFrames = CircularBuffer<ClientFrame>(initialCapacity: 1)
 
     init(
         gateway: GatewayContext, inbox: LoopInbox, activity: ActivityHandler, decoder: BoundaryFrameDecoder,
@@ -155,26 +159,25 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
             }
             return close(CloseReason(code: error.closeCode, text: error.description))
         }
+        if awaitsVerdict { heldFrames.append(frame) } else { perform(frame) }
+    }
+
+    private func perform(_ frame: ClientFrame) {
         if case .hello(_, _, let token?) = frame, !session.isGreeted { pass.show(token) }
         switch session.received(frame) {
         case .nothing: break
         case .send(let frame): append(frame)
         case .submit(let id, let request):
-            let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
-            do throws(ActorError) {
-                let token = try gateway.submit(
-                    request, showing: pass, from: context?.remoteAddress?.ipAddress ?? ""
-                ) { [inbox] result in inbox.post(.reply(id: id, result), to: receiver) }
-                pass.noteGood()
-                session.submitted(id: id, token: token)
-            } catch {
-                // With a newer token the client asks again, over another connection.
-                if pass.hasExpired(by: error) { return close(.tokenIsOver) }
-                _ = session.replied(id: id)
-                append(.error(id: id, error))
-            }
+            awaitsVerdict = gateway.access.askKind(
+                of: request.target, about: .init(request.operation), pass,
+                reply: inbox.verdictHandler(for: self) { self.submit(request, id: id, $0) })
+            if !awaitsVerdict { submit(request, id: id, .notAsked) }
         case .subscribe(let asked):
-            if subscribe(asked) { append(.subscribed(id: asked.id)) }
+            let then = { [self] in if subscribe(asked, $0) { append(.subscribed(id: asked.id)) } }
+            awaitsVerdict = gateway.access.askKind(
+                of: asked.actor, about: .init(event: asked.event), pass,
+                reply: inbox.verdictHandler(for: self, then))
+            if !awaitsVerdict { then(.notAsked) }
         case .unsubscribe(let subscription): gateway.service.unsubscribe(subscription)
         case .abandon(let token): gateway.service.abandon(token)
         case .map(let id, let after, let waitMillis):
@@ -183,12 +186,28 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         }
     }
 
+    private func submit(_ request: ActorRequest, id: UInt64, _ verdict: KindVerdict) {
+        let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
+        do throws(ActorError) {
+            let token = try gateway.submit(
+                request, showing: pass, from: context?.remoteAddress?.ipAddress ?? "", verdict: verdict
+            ) { [inbox] result in inbox.post(.reply(id: id, result), to: receiver) }
+            pass.noteGood()
+            session.submitted(id: id, token: token)
+        } catch {
+            // With a newer token the client asks again, over another connection.
+            if pass.hasExpired(by: error) { return close(.tokenIsOver) }
+            _ = session.replied(id: id)
+            append(.error(id: id, error))
+        }
+    }
+
     /// - Returns: false if the client was told that it is refused.
-    private func subscribe(_ asked: SubscriptionTable.Subscribing) -> Bool {
+    private func subscribe(_ asked: SubscriptionTable.Subscribing, _ verdict: KindVerdict) -> Bool {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let (id, pauses) = (asked.id, asked.pauses)
         do throws(ActorError) {
-            try gateway.access.admit(pass, toEvents: asked.event, of: asked.actor)
+            try gateway.access.admit(pass, toEvents: asked.event, of: asked.actor, verdict: verdict)
             let subscription = try gateway.service.subscribe(
                 to: asked.event, of: asked.actor, after: asked.after
             ) { [inbox] delivery in
@@ -211,7 +230,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     /// Goes on with what was paused for a slow reader.
     private func renewSubscriptions() {
         guard phase == .open else { return }
-        for asked in session.renewals() { _ = subscribe(asked) }
+        for asked in session.renewals() { _ = subscribe(asked, .allowed) }
         if outputFrames > 0 { flush() }
     }
 
@@ -262,6 +281,10 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
             case .success(let map): append(.reply(id: id, .document(map)))
             case .failure(let error): append(.error(id: id, error))
             }
+        case .verdict(let verdict, let then):
+            awaitsVerdict = false
+            then.value(verdict)
+            while !awaitsVerdict, phase == .open, let frame = heldFrames.popFirst() { perform(frame) }
         case .document: break
         }
     }
@@ -322,11 +345,17 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
 
     func read(context: ChannelHandlerContext) {
         // While closing everything is read and thrown away, so that the peer's close frame is found.
-        if phase != .open || session.mayRead() { context.read() } else { isReadPending = true }
+        if phase != .open || !awaitsVerdict && session.mayRead() {
+            context.read()
+        } else {
+            isReadPending = true
+        }
     }
 
     private func resumeReading() {
-        guard isReadPending, let context, phase != .open || session.mayRead() else { return }
+        guard isReadPending, let context, phase != .open || !awaitsVerdict && session.mayRead() else {
+            return
+        }
         isReadPending = false
         context.read()
     }

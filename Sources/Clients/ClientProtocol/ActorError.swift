@@ -39,6 +39,7 @@ extension ActorError {
             ("queue", "unknown"), ("event", "unknown"), ("request", "not_found"):
             404
         case ("actor", "duplicate_key"), ("actor", "not_recoverable"), ("actor", "not_pausable"),
+            ("actor", "not_restorable"), ("actor", "half_restored"),
             ("actor", "run_failed"), ("actor", "run_cancelled"):
             409
         case ("actor", "action_timed_out"), ("request", "deadline_exceeded"): 504

@@ -28,6 +28,13 @@ public struct Steering: Hashable, Sendable {
         case restart(input: Payload? = nil)
         /// Ends one of the actor's schedules.
         case unschedule(name: String)
+        /// Reads a piece of a parked actor's image; a step of `apus actors restore`.
+        case readImage(piece: UInt64)
+        /// Puts a piece of an image into the place of what a parked or absent actor has.
+        /// - Parameters:
+        ///   - piece: in base64.
+        ///   - source: where the image is from; the same for all of its pieces.
+        case restore(piece: String, source: String)
     }
 
     public var command: Command
@@ -45,12 +52,12 @@ extension Steering {
     public var isIdempotent: Bool {
         switch command {
         case .rewind(_, let isPreview): isPreview
-        case .restart: false
+        case .restart, .restore: false
         default: true
         }
     }
 
-    /// The names of all commands.
+    /// The names of the commands that have a path of their own.
     public static let names = [
         "cancel", "park", "pause", "recover", "release", "restart", "resume", "rewind",
         "unschedule",
@@ -68,6 +75,8 @@ extension Steering {
         case .rewind: "rewind"
         case .restart: "restart"
         case .unschedule: "unschedule"
+        case .readImage: "read-image"
+        case .restore: "restore"
         }
     }
 
@@ -75,7 +84,7 @@ extension Steering {
     public var reason: String {
         switch command {
         case .park(let reason), .pause(let reason): reason
-        case .recover, .release, .resume, .cancel, .rewind, .restart, .unschedule: ""
+        case .recover, .release, .resume, .cancel, .rewind, .restart, .unschedule, .readImage, .restore: ""
         }
     }
 
@@ -92,7 +101,7 @@ extension Steering {
             do throws(JSONError) { members = try JSONSlice.members(of: bytes.span) } catch {
                 throw .validation("the request's body is \(error)", field: "body")
             }
-            for field in ["by", "reason", "step", "schedule"] {
+            for field in ["by", "reason", "step", "schedule", "piece", "source"] {
                 guard let slice = members[field], !slice.isNull(in: bytes.span) else { continue }
                 guard let text = slice.string(in: bytes.span) else {
                     throw .validation("\(field) must be a text", field: field)
@@ -127,6 +136,8 @@ extension Steering {
                 throw .validation("schedule must name a schedule of the actor", field: "schedule")
             }
             command = .unschedule(name: schedule)
+        case "read-image": command = .readImage(piece: texts["piece"].flatMap { UInt64($0) } ?? 0)
+        case "restore": command = .restore(piece: texts["piece"] ?? "", source: texts["source"] ?? "")
         default: return nil
         }
     }
@@ -143,6 +154,10 @@ extension Steering {
                 json.member("step") { $0.string(step) }
                 if isPreview { json.member("preview") { $0.raw("true") } }
             case .unschedule(let name): json.member("schedule") { $0.string(name) }
+            case .readImage(let piece): json.member("piece") { $0.string("\(piece)") }
+            case .restore(let piece, let source):
+                json.member("piece") { $0.string(piece) }
+                json.member("source") { $0.string(source) }
             case .restart(let input?): json.member("input") { $0.value(input.bytes) }
             default: break
             }

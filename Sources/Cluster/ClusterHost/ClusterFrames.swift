@@ -14,6 +14,8 @@ enum ClusterFrames {
     static let messagesAnswer = FrameKind(rawValue: 35)
     static let snapshot = FrameKind(rawValue: 40)
     static let snapshotAnswer = FrameKind(rawValue: 41)
+    static let renewal = FrameKind(rawValue: 42)
+    static let renewalAnswer = FrameKind(rawValue: 43)
 
     static let entries: [FrameCatalog.Entry] = [
         FrameCatalog.Entry(controlRequest, "control.request", on: [.control]),
@@ -28,5 +30,7 @@ enum ClusterFrames {
         FrameCatalog.Entry(messagesAnswer, "messages.answer", on: [.data]),
         FrameCatalog.Entry(snapshot, "snapshot", on: [.bulk]),
         FrameCatalog.Entry(snapshotAnswer, "snapshot.answer", on: [.bulk]),
+        FrameCatalog.Entry(renewal, "renewal", on: [.bulk]),
+        FrameCatalog.Entry(renewalAnswer, "renewal.answer", on: [.bulk]),
     ]
 }

@@ -239,6 +239,13 @@ public final class ClusterMember: Sendable {
         await control.maps.routes(after: version, within: limit, teller: service.me)
     }
 
+    /// Renews the certificates of that directory when they are due, until the member stops.
+    package func renewCertificates(in directory: MemberDirectory, logger: Logger) async {
+        let renewal = CertificateRenewal(directory, transport, maps: control.maps, logger: logger)
+        switchboard.connect(renewal)
+        await renewal.start()
+    }
+
     // MARK: The end
 
     /// Answers what is under way, as long as that does not take too long, says that it ends, and leaves the
@@ -263,6 +270,7 @@ public final class ClusterMember: Sendable {
     }
 
     private func leave() async {
+        await switchboard.renewal?.stop()
         service.stop()
         await service.exchange.stop()
         await carrier.stop()

@@ -10,7 +10,13 @@ extension ClusterService {
     public func figures() async -> [NodeFigure] {
         let partitions = maps.map?.partitions ?? []
         let owned = partitions.count { $0.owner?.node == me }
+        let atRisk = maps.map.map { map in
+            map.partitions.count { $0.inSync.count(where: map.isLive) < map.settings.replicationFactor }
+        }
         return await local.figures() + [
+            NodeFigure(
+                "apus_partitions_at_risk", .gauge, "Partitions of the cluster that lack a live copy in sync.",
+                Double(atRisk ?? 0)),
             NodeFigure("apus_partitions_owned", .gauge, "Partitions that this node owns.", Double(owned)),
             NodeFigure(
                 "apus_partitions_without_owner", .gauge, "Partitions of the cluster that nobody serves.",

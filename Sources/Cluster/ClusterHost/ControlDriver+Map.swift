@@ -85,7 +85,7 @@ extension ControlDriver {
     }
 
     func receivedHandovers(_ frame: Frame, from peer: MeshPeer) {
-        guard !hasEnded else { return }
+        guard !hasEnded, client.map?.voters.holds(peer.node) == true else { return }
         do { take(client.handle(.handOver(try Handover.decode(frame.payload)))) } catch {
             setup.logger.error("node \(peer.node.rawValue) sent what cannot be read: \(error)")
         }

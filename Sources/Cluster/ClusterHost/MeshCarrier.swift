@@ -75,7 +75,7 @@ actor MeshCarrier: PartitionCarrier {
             let mail = try MailFrame.decode(frame.payload)
             if frame.kind == ClusterFrames.messages {
                 deliver(try MessageBatch.decode(mail.bytes), mail.id, from: node)
-            } else {
+            } else if pending[mail.id]?.node == node {
                 finish(mail.id, try BatchResult.decode(mail.bytes))
             }
         } catch {

@@ -100,6 +100,11 @@ public final class ReplicationDriver: HostStore {
     ) throws(StoreError) -> [StoredActor] {
         try base.actors(in: partition, kind: kind, limit: limit, after: after)
     }
+    package func survey(
+        _ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void
+    ) throws(StoreError) {
+        try base.survey(partition, visit)
+    }
     package func heads(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {

@@ -19,6 +19,7 @@ final class Switchboard: Sendable {
         var carrier: MeshCarrier
         var gossip: GossipDriver
         var host: any PartitionHost
+        var renewal: CertificateRenewal?
     }
 
     private let lines = Mutex<Lines?>(nil)
@@ -58,6 +59,10 @@ final class Switchboard: Sendable {
             carrier: carrier, gossip: gossip, host: host)
         lines.withLock { $0 = connected }
     }
+
+    func connect(_ renewal: CertificateRenewal) { lines.withLock { $0?.renewal = renewal } }
+
+    var renewal: CertificateRenewal? { connected?.renewal }
 
     /// Nobody hears anything any more.
     func disconnect() { lines.withLock { $0 = nil } }
@@ -122,6 +127,8 @@ final class Switchboard: Sendable {
             lines.exchange.assumeIsolated { $0.received(frame, from: peer.node) }
         case ClusterFrames.messages, ClusterFrames.messagesAnswer:
             lines.carrier.assumeIsolated { $0.received(frame, from: peer.node) }
+        case ClusterFrames.renewal, ClusterFrames.renewalAnswer:
+            Task { await lines.renewal?.received(frame, from: peer.node) }
         default: break
         }
     }

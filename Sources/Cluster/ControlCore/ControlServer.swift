@@ -137,13 +137,21 @@ public struct ControlServer: Sendable {
             reply(.notLeader(isCurrent ? raft.leader?.node : nil), to: (peer, request.id), &output)
             return nil
         }
-        guard pending.count < Self.pendingMax else {
+        guard pending.count < Self.pendingMax, isBelieved(request, from: peer) else {
             reply(.unavailable(nil), to: (peer, request.id), &output)
             return nil
         }
         defer { nextToken += 1 }
         pending[nextToken] = (peer, request.id)
         return nextToken
+    }
+
+    /// A node that is refused asks again: a leader may not have applied yet what the node has acted on.
+    private func isBelieved(_ request: ControlRequest, from peer: ControlPeer) -> Bool {
+        let sender = NodeID(rawValue: peer.rawValue)
+        guard sender != raft.id.node, let map = state.map else { return true }
+        guard case .commands(let commands) = request.body else { return false }
+        return commands.allSatisfy { $0.mayCome(from: sender, in: map) }
     }
 
     private func reply(

@@ -236,6 +236,13 @@ public final class PartitionStore: Sendable {
         } ?? []
     }
 
+    /// Shows the runs and the waiting messages of a partition. Others wait for its tables meanwhile.
+    public func survey(
+        _ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void
+    ) throws(StoreError) {
+        try read(partition) { (file) throws(StoreError) in try file.survey(visit) }
+    }
+
     private func read<Result: Sendable>(
         _ partition: PartitionID, _ body: (StateFile) throws(StoreError) -> Result?
     ) throws(StoreError) -> Result? {

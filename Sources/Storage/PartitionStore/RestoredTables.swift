@@ -28,27 +28,11 @@ package struct RestoredTables {
     package static func check(
         _ path: String, position: LogPosition, hash: UInt64
     ) throws(StoreError) {
-        do {
-            let file = try Connection(unchanging: path)
-            let version = Int(try file.pragma("user_version") ?? "") ?? 0
-            guard version <= StateFile.version else {
-                throw StoreError.newerFormat(what: path, found: version, newest: StateFile.version)
-            }
-            let answer = try file.pragma("quick_check(1)")
-            guard answer == "ok" else {
-                throw StoreError.damaged(what: path, detail: answer ?? "SQLite's check gave no answer")
-            }
-            let meta = try file.statement("SELECT appliedPosition, appliedHash FROM meta WHERE id = 1")
-            defer { meta.reset() }
-            guard try meta.step(), UInt64(bitPattern: meta.integer(at: 0)) == position.rawValue,
-                UInt64(bitPattern: meta.integer(at: 1)) == hash
-            else {
-                throw StoreError.damaged(
-                    what: path, detail: "it ends at another place of the log than the backup says")
-            }
-        } catch let error as StoreError { throw error } catch let error as SQLiteError {
-            throw StoreError(error, what: path, path: path)
-        } catch { throw .damaged(what: path, detail: "\(error)") }
+        let file = try StateFile(path: path, what: path, isUnchanging: true)
+        try file.check()
+        guard file.applied.position == position, file.applied.hash == hash else {
+            throw .damaged(what: path, detail: "it ends at another place of the log than the backup says")
+        }
     }
 
     /// Lays tables beside an empty directory.

@@ -112,7 +112,8 @@ public struct StoredActor: Hashable, Sendable {
         self.createdAt = createdAt
         self.state = state
         self.run = run
-        self.input = input
+        // A record can empty a field, but not remove it.
+        self.input = input?.isEmpty == true ? nil : input
         self.wakeAt = wakeAt
     }
 

@@ -14,11 +14,40 @@ private struct Press: Registry {
             try await workflow.step("print", retry: .upTo(0)) { throw CancellationError() }
         }
     }
-    let page = Page()
+    struct Tray: DurableActor {
+        struct Queues: Declarations { let sheets = Queue<Int>() }
+        func onCreate(_ turn: inout Turn<Self>, input: NoInput?) { turn.send(1, to: \.sheets) }
+        func run(_ workflow: inout Workflow<Self>) async throws {
+            try await workflow.sleep("rest", for: .days(1))
+        }
+    }
+    let page = Page(), tray = Tray()
 }
 
 @Suite("What a node measures")
 struct MetricsTests {
+    @Test("Runs and waiting messages of actors that are not in memory are counted")
+    func hibernated() async throws {
+        let folder = NSTemporaryDirectory() + "apus-metrics-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        var node = try await ApusNode.start(Press(), .init(data: folder, port: 0))
+        let client = try Client(Press.self, node: node.address)
+        for key in ["a", "b"] { try await client.tray(key).create() }
+        await client.close()
+        try await node.stop()
+        node = try await ApusNode.start(Press(), .init(data: folder, port: 0))
+        let (data, _) = try await URLSession.shared.data(
+            from: #require(URL(string: "\(node.address)/metrics")))
+        func sum(_ start: String) -> Double {
+            String(decoding: data, as: UTF8.self).split(separator: "\n").filter { $0.hasPrefix(start) }
+                .compactMap { $0.split(separator: " ").last.flatMap { Double($0) } }.reduce(0, +)
+        }
+        #expect(sum(#"apus_runs{kind="tray","#) == 2)
+        #expect(sum(#"apus_oldest_message_age_seconds{kind="tray",queue="sheets"}"#) > 0)
+        #expect(sum("apus_tables_bytes") >= 4_096)
+        try await node.stop()
+    }
+
     @Test("Failures of steps are counted at /metrics")
     func failures() async throws {
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent("apus-metrics-\(UUID())")

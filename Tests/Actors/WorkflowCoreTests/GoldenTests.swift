@@ -174,6 +174,14 @@ struct GoldenTests {
         #expect(throws: WireError.self) { try RunRecord.decode(run.encoded()) }
     }
 
+    @Test func aRunRecordWithItsOrigin() throws {
+        var record = RunRecord(status: .pending, since: 2, startedAt: 3)
+        record.life.origin = 7
+        let golden: [UInt8] = [6, 1, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1, 0, 0, 0, 0, 7]
+        #expect(record.encoded() == golden)
+        #expect(try RunRecord.decode(golden) == record)
+    }
+
     @Test func foreignVersionsAndTags() {
         #expect(throws: WireError.version(what: "history entry", found: 9, newest: 8)) {
             try HistoryEntry.decode([9] + Self.head.dropFirst() + [6, 1])
@@ -199,7 +207,7 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.head + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 9, newest: 5)) {
+        #expect(throws: WireError.version(what: "run record", found: 9, newest: 6)) {
             try RunRecord.decode([9])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {

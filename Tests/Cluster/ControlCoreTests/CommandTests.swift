@@ -126,7 +126,7 @@ import Testing
         client.setVoters([Electorate.peer(electorate.elect())])
         let replica = ReplicaID(node: life.node, store: life.store)
         let drop = Command.changeInSync(
-            PartitionID(0), Epoch(rawValue: 1), Revision(rawValue: 1), .drop(replica))
+            PartitionID(0), Epoch(rawValue: 0), Revision(rawValue: 1), .drop(replica))
         let first = client.handle(.propose(token: 3, [drop]))
         guard case .send(let request, _) = try #require(first.first) else { return }
         #expect(request.body == .commands([]))
@@ -158,7 +158,8 @@ import Testing
         #expect(electorate.takeReplies().isEmpty)
         let register = Command.register(Electorate.registration(node: 1, store: 2))
         electorate.handle(
-            .request(ControlRequest(id: 2, body: .commands([register])), from: asker), at: leader)
+            .request(ControlRequest(id: 2, body: .commands([register])), from: Electorate.peer(1)), at: leader
+        )
         let bodies = electorate.takeReplies().filter { $0.reply.id == 1 }.map(\.reply.body)
         guard case .map(let updates) = try #require(bodies.first) else {
             Issue.record("not a map: \(bodies)")

@@ -96,7 +96,8 @@ import Testing
         var electorate = try Electorate()
         _ = try Self.bringUp(&electorate, Electorate.registration(node: 0, store: 1))
         var client = Self.client(example.registration)
-        let effect = electorate.wait(for: &client, at: Electorate.peer(1)) {
+        let peer = ControlPeer(rawValue: try #require(example.registration.node).rawValue)
+        let effect = electorate.wait(for: &client, at: peer) {
             if case .refused = $0 { true } else { false }
         }
         #expect(effect == .refused(example.refusal))
@@ -108,9 +109,8 @@ import Testing
     @Test func aLifeThatWasSucceededStops() throws {
         var electorate = try Electorate()
         var first = try Self.bringUp(&electorate, Electorate.registration(node: 0, store: 1))
-        let later = Electorate.peer(1)
         let second = try Self.bringUp(
-            &electorate, Electorate.registration(node: 0, store: 1, last: 2), at: later)
+            &electorate, Electorate.registration(node: 0, store: 1, last: 2))
         let life = try #require(second.life)
         #expect(life.incarnation == Incarnation(rawValue: 3))
         let effect = electorate.wait(for: &first, at: Self.peer) {

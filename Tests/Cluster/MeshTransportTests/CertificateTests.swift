@@ -62,7 +62,7 @@ import Darwin
         }
     }
 
-    @Test("A member's certificate lasts as long as its authority, whenever it joined: nothing renews it")
+    @Test("A member's certificate lasts as long as its authority, whenever it joined")
     func lasting() throws {
         let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
         let end = authority.certificate.notAfter

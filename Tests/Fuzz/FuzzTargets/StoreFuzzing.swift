@@ -54,6 +54,13 @@ extension FuzzTarget {
         return witness.encoded() == bytes ? nil : "a witness has a second form: \(witness)"
     }
 
+    static let actorImage = FuzzTarget(
+        "ActorImage", corpus: [[1, 1, 0, 0], [1, 0, 1, 7, 9, 2, 0x7B, 0x7D, 0, 0, 1, 2, 1, 5, 1, 6]]
+    ) { bytes in
+        guard let image = try? ActorImage.decode(bytes) else { return nil }
+        return (try? ActorImage.decode(image.encoded())) == image ? nil : "an image changes: \(image)"
+    }
+
     /// The identity of a directory, as it comes and with its checksum put right.
     public static let identityFile = FuzzTarget("IdentityFile", corpus: identities) { bytes in
         var lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)

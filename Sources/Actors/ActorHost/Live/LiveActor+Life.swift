@@ -30,14 +30,7 @@ extension LiveActor {
         guard !turn.destroys, !waking.destroys else {
             throw ActorError("destroyed", "the actor \(address) ended itself at its creation", group: "actor")
         }
-        var operations: [TurnOperation] = tombstone == nil ? [] : [.destroy]
-        operations.append(.create(address, time: time.rawValue))
-        if let tombstone {
-            let inherited = tombstone.memory.inheritance(
-                bytesMax: Tombstone.inheritedBytesMax, Tombstone.surviving)
-            deduplication = inherited.core
-            operations += inherited.changes.map(TurnOperation.init)
-        }
+        var operations = creation(replacing: tombstone, at: time)
         if let input { operations.append(.set(.input, input)) }
         operations += turn.operations + sending(posts)
         if let identity {
@@ -50,6 +43,19 @@ extension LiveActor {
         if !turn.broadcasts.isEmpty {
             whenCommitted { [self] in shard.publish(turn.broadcasts, of: address) }
         }
+    }
+
+    /// What a record that creates the actor begins with.
+    func creation(replacing tombstone: Tombstone?, at time: Timestamp) -> [TurnOperation] {
+        var operations: [TurnOperation] = tombstone == nil ? [] : [.destroy]
+        operations.append(.create(address, time: time.rawValue))
+        if let tombstone {
+            let inherited = tombstone.memory.inheritance(
+                bytesMax: Tombstone.inheritedBytesMax, Tombstone.surviving)
+            deduplication = inherited.core
+            operations += inherited.changes.map(TurnOperation.init)
+        }
+        return operations
     }
 
     /// After it came from storage: `onWake`, then the run.

@@ -28,6 +28,8 @@ extension LiveActor {
             case .cancel(let undoing): try cancel(steering, request, undoing: undoing)
             case .rewind(let step, let isPreview):
                 try rewind(steering, request, to: step, isPreview: isPreview)
+            case .readImage(let piece): try readImage(piece, request)
+            case .restore(let piece, let source): try restore(piece, from: source, steering, request)
             case .unschedule(let name): unschedule(steering, name, request)
             case .restart(let input): try restart(steering, request, input: input?.bytes)
             }
@@ -87,6 +89,7 @@ extension LiveActor {
             if let unreadable { throw unreadable }
             return answer(request, "the actor is not parked")
         }
+        try refuseIfHalfRestored()
         let (memory, tell) = note(steering, request, "its code runs again")
         leaveReleased(memory, tell)
     }

@@ -120,8 +120,11 @@ extension LiveActor {
 
     /// The last number of the messages before the record that comes next. Numbers come from the log's
     /// position, so that they never repeat in any life of the actor.
-    private var reservedNumber: UInt64 {
-        (log.position.rawValue + 1) << Self.messageNumberBits
+    private var reservedNumber: UInt64 { Self.lastMessage(at: log.position) }
+
+    /// The highest number that a message has in the records up to a position.
+    static func lastMessage(at position: LogPosition) -> UInt64 {
+        (position.rawValue + 1) << messageNumberBits
     }
 
     /// How many messages the record that comes next can still take.

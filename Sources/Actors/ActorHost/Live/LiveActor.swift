@@ -205,7 +205,7 @@ final class LiveActor: @unchecked Sendable {
         writer.fixed(store.cluster.high)
         writer.fixed(store.cluster.low)
         writer.string(address.description)
-        writer.varint(id.rawValue)
+        writer.varint(life.origin ?? id.rawValue)
         // What begins anew is another run for all that it calls.
         if life.restarts > 0 { writer.varint(life.restarts) }
         return writer.bytes

@@ -36,6 +36,8 @@ final class PartitionLog {
     private(set) var position: LogPosition
     private(set) var hash: UInt64
     private(set) var committed: LogPosition
+    /// Since when the log waits for its next commit; microseconds of the monotonic clock.
+    private(set) var waitingSince: UInt64
     private var clock: PartitionClock
     let mail = PartitionMail()
     /// What may happen only after the record at that position is committed, in the order of the positions.
@@ -61,6 +63,7 @@ final class PartitionLog {
         hash = end.hash
         // Nothing runs before `.serve`, and then all of it is.
         committed = end.position
+        waitingSince = reading.monotonic
         clock = PartitionClock(last: Timestamp(rawValue: end.time), reading: reading)
     }
 
@@ -79,6 +82,7 @@ final class PartitionLog {
     /// Makes the next record of the log from what a turn did.
     func seal(_ body: consuming TurnBody, _ reading: ClockReading) -> SealedRecord {
         let time = clock.advance(to: reading).rawValue
+        if isCommitted { waitingSince = reading.monotonic }
         position = position.next
         let (bytes, hash) = body.sealed(
             partition: id, epoch: epoch, position: position, time: time, previousHash: hash)
@@ -109,7 +113,9 @@ final class PartitionLog {
 
     var isCommitted: Bool { committed >= position }
 
-    func commit(_ position: LogPosition) { committed = max(committed, position) }
+    func commit(_ position: LogPosition, _ reading: ClockReading) {
+        if position > committed { (committed, waitingSince) = (position, reading.monotonic) }
+    }
 
     /// Takes out the next thing that may happen now.
     func popReleased() -> Release? {

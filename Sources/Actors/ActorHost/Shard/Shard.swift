@@ -234,7 +234,7 @@ final class Shard: @unchecked Sendable {
 
     func committed(_ position: LogPosition, in partition: PartitionID) {
         guard let log = partitions[partition] else { return }
-        log.commit(position)
+        log.commit(position, reading)
         releasing.append(log)
         performReleases()
     }
@@ -345,13 +345,17 @@ final class Shard: @unchecked Sendable {
             throw error
         }
         unborn[address] = nil
-        if let tombstone { timers.cancel(TimerKey(partition: partition, actor: tombstone.id)) }
-        add(actor)
-        newcomers.add(actor.id, partition, address) { store.appliedPosition(of: $0) }
-        counters.creations += 1
+        add(created: actor, replacing: tombstone)
         // Nothing that the run does may be seen before the actor is there for good (W3).
         actor.whenCommitted { if actor.code.task == nil { actor.startRun() } }
         return actor
+    }
+
+    func add(created actor: LiveActor, replacing tombstone: Tombstone?) {
+        if let tombstone { timers.cancel(TimerKey(partition: actor.partition, actor: tombstone.id)) }
+        add(actor)
+        newcomers.add(actor.id, actor.partition, actor.address) { store.appliedPosition(of: $0) }
+        counters.creations += 1
     }
 
     /// It did not come into being, or cannot be read.

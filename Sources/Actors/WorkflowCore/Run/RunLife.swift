@@ -24,6 +24,8 @@ public struct RunLife: Hashable, Sendable {
     public private(set) var previous: Previous?
     /// Each time that the run went back: the number of its first entry from then on.
     public private(set) var rewinds: [UInt64] = []
+    /// The actor's identifier before it was destroyed and restored; it still names the run (W8, W11).
+    public var origin: UInt64?
 
     public init() {}
 
@@ -32,6 +34,7 @@ public struct RunLife: Hashable, Sendable {
         var life = RunLife()
         life.restarts = restarts - min(restarts, 1)
         life.rewinds = previous?.rewinds ?? []
+        life.origin = origin
         return life
     }
 

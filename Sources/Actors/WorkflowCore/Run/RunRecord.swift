@@ -23,9 +23,8 @@ public enum RunStatus: UInt8, Sendable, CaseIterable {
 
 /// What is stored of a run as a whole, beside its history.
 public struct RunRecord: Hashable, Sendable {
-    /// The format that holds `output` and `children`. A record without them is written as version 4, 3, 2 or
-    /// 1, whichever is enough for the rest.
-    public static let version: UInt8 = 5
+    /// The format that holds `life.origin`. A record is written in the oldest version that can hold it.
+    public static let version: UInt8 = 6
     public static let outputBytesMax = 256 << 10
 
     public var status: RunStatus
@@ -77,6 +76,7 @@ public struct RunRecord: Hashable, Sendable {
         var version: UInt8 = !steering.isEmpty ? 3 : parking != nil || !strikes.isEmpty ? 2 : 1
         if life != RunLife() { version = 4 }
         if output != nil || !children.isEmpty { version = 5 }
+        if life.origin != nil { version = 6 }
         var writer = ByteWriter(capacity: 48)
         writer.byte(version)
         writer.byte(status.rawValue)
@@ -98,6 +98,7 @@ public struct RunRecord: Hashable, Sendable {
         writer.optional(output) { $0.blob($1) }
         writer.varint(children.count)
         for child in children { writer.string(child) }
+        if let origin = life.origin { writer.varint(origin) }
         return writer.bytes
     }
 
@@ -130,7 +131,7 @@ public struct RunRecord: Hashable, Sendable {
                 steering.append(try SteeringRecord.read(&reader))
             }
         }
-        let life = version > 3 ? try RunLife.read(&reader) : RunLife()
+        var life = version > 3 ? try RunLife.read(&reader) : RunLife()
         var output: [UInt8]?
         var children: [String] = []
         if version > 4 {
@@ -139,6 +140,7 @@ public struct RunRecord: Hashable, Sendable {
                 children.append(try reader.string())
             }
         }
+        if version > 5 { life.origin = try reader.varint() }
         try reader.finish()
         var record = RunRecord(
             status: status, since: since, detail: detail, failure: failure, crashWakes: crashWakes,

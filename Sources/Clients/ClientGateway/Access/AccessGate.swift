@@ -34,7 +34,8 @@ final class AccessGate: Sendable {
     /// - Parameter kind: what a listing is limited to.
     @discardableResult
     func admit(
-        _ pass: AccessPass, for scope: AccessScopes, at actor: ActorAddress? = nil, kind: String? = nil
+        _ pass: AccessPass, for scope: AccessScopes, at actor: ActorAddress? = nil, kind: String? = nil,
+        verdict: KindVerdict = .notAsked
     ) throws(ActorError) -> Caller {
         let caller = try caller(pass)
         // Before the refusal, or refusals would cost nothing.
@@ -42,14 +43,24 @@ final class AccessGate: Sendable {
         guard caller.may(scope, at: actor, kind: kind) else {
             throw policy.operatorDigest == nil ? .strangersOperate : .outOfScope(scope, caller)
         }
+        if let actor, scope != .operate, kindDecides(about: caller, at: actor) {
+            switch verdict {
+            case .allowed: break
+            case .refused(let error): throw error
+            // The token became known only after the kind would have been asked.
+            case .notAsked: throw .tokensUnread
+            }
+        }
         // After it, or refusals would use up what others may ask of the actor.
         if let actor { try count(caller, at: actor) }
         return caller
     }
 
-    func admit(_ pass: AccessPass, toEvents event: String, of actor: ActorAddress) throws(ActorError) {
+    func admit(
+        _ pass: AccessPass, toEvents event: String, of actor: ActorAddress, verdict: KindVerdict
+    ) throws(ActorError) {
         // What has changed is what a look would show.
-        try admit(pass, for: event == ClientWire.changes ? .read : .call, at: actor)
+        try admit(pass, for: event == ClientWire.changes ? .read : .call, at: actor, verdict: verdict)
     }
 
     private func count(_ caller: Caller, _ pass: AccessPass) throws(ActorError) {

@@ -14,6 +14,9 @@ public struct AccessPolicy: Sendable {
     public var callerRate: Int?
     /// How often each actor may be asked in a second, by whomever.
     public var actorRate: Int?
+    /// The kinds that decide for themselves, by name. Each replies once, with its refusal or nil.
+    package var authorizers:
+        [String: @Sendable (Caller, AccessRequest, @escaping @Sendable (ActorError?) -> Void) -> Void] = [:]
 
     public init() {}
 

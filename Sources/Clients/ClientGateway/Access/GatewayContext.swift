@@ -27,13 +27,16 @@ struct GatewayContext: Sendable {
     /// - Parameter from: the address of whoever asks, for the audit.
     func submit(
         _ request: ActorRequest, showing pass: AccessPass, from address: @autoclosure () -> String,
+        verdict: KindVerdict,
         reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) throws(ActorError) -> RequestToken {
         let scope = request.operation.scope
         guard scope == .operate, let trail = configuration.audit else {
-            let caller = try access.admit(pass, for: scope, at: request.target)
-            return service.submit(
-                request, reply: caller.may(.read, at: request.target) ? reply : Self.hiding(reply))
+            let caller = try access.admit(pass, for: scope, at: request.target, verdict: verdict)
+            let mayLook =
+                caller.may(.read, at: request.target)
+                && !access.kindDecides(about: caller, at: request.target)
+            return service.submit(request, reply: mayLook ? reply : Self.hiding(reply))
         }
         var entry = AuditTrail.Entry(
             by: try access.caller(pass).name ?? "", from: address(), command: request.operation.name,

@@ -78,7 +78,8 @@ struct MemberFiles {
         let authority = try certified { () throws(CertificateError) in
             try ClusterAuthority(cluster: membership.cluster, directory: cluster)
         }
-        guard membership.credentials.authorities.contains(authority.certificate) else {
+        // A saved copy may be from before the authority was extended.
+        guard membership.credentials.authorities.contains(where: authority.certificate.isSigned) else {
             throw .invalid(
                 "\(authorityPath) is not the key of this node's cluster: remove it and authority.pem, or put "
                     + "the copies there that were saved from the node that founded it")

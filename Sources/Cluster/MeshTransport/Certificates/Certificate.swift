@@ -48,6 +48,17 @@ public struct Certificate: Hashable, Sendable {
     /// Whether this is signed by `authority` and valid at that time.
     public func check(issuedBy authority: Certificate, at time: Timestamp) throws(CertificateError) {
         guard isValid(at: time) else { throw .outsideValidity }
+        guard isSigned(by: authority) else { throw .wrongAuthority }
+    }
+
+    /// When the next certificate is due: in the last third of this one's time, or of an authority's.
+    public var renewAt: Timestamp {
+        let span = notAfter.since(notBefore)
+        return notBefore + max(span * 2 / 3, span - ClusterAuthority.validity / 3)
+    }
+
+    /// Whether the name and key of `authority` have signed this.
+    public func isSigned(by authority: Certificate) -> Bool {
         let isSigned = withHandle { handle in
             authority.withHandle { issuer in
                 X509_check_issued(issuer, handle) == X509_V_OK
@@ -55,7 +66,7 @@ public struct Certificate: Hashable, Sendable {
             }
         }
         ERR_clear_error()
-        guard isSigned else { throw .wrongAuthority }
+        return isSigned
     }
 
     /// `der` was parsed once, so it parses again; an allocation that fails gives what `body` gives for

@@ -14,8 +14,21 @@ public struct ClusterAuthority: Sendable {
     /// Makes a new authority with a key of its own.
     public init(cluster: ClusterID, at now: Timestamp, validFor: Duration = validity) throws(CertificateError)
     {
-        self.cluster = cluster
-        key = try PrivateKey()
+        try self.init(cluster: cluster, key: PrivateKey(), at: now, validFor: validFor)
+    }
+
+    /// The same name and key with a later end. Either certificate proves what was issued under the other,
+    /// so members change over one by one. The start stays, so that a clock that is ahead locks nobody out.
+    public func extended(at now: Timestamp) throws(CertificateError) -> ClusterAuthority {
+        try ClusterAuthority(
+            cluster: cluster, key: key, at: certificate.notBefore,
+            validFor: now.since(certificate.notBefore) + Self.validity)
+    }
+
+    private init(
+        cluster: ClusterID, key: PrivateKey, at now: Timestamp, validFor: Duration
+    ) throws(CertificateError) {
+        (self.cluster, self.key) = (cluster, key)
         let draft = try CertificateDraft(
             commonName: "apus cluster \(cluster)", issuerName: "apus cluster \(cluster)",
             publicKey: key.handle,
@@ -29,8 +42,8 @@ public struct ClusterAuthority: Sendable {
 
     /// Issues a certificate for the key of a request. The request proves that its sender has the key; whom
     /// the certificate names is decided here.
-    /// - Parameter validFor: nil for as long as the authority itself. Nothing renews certificates of members
-    ///   by itself, and a cluster whose nodes cannot connect any more is lost although all of it is there.
+    /// - Parameter validFor: nil for as long as the authority itself. Only the node with this key renews
+    ///   certificates, and a cluster whose nodes cannot connect any more is lost.
     public func issue(
         to node: NodeID, for request: CertificateRequest, at now: Timestamp, validFor: Duration? = nil
     ) throws(CertificateError) -> Certificate {

@@ -21,9 +21,20 @@ public struct NodeCredentials: Sendable {
         self.identity = identity
     }
 
-    /// When to ask for the next certificate: after two thirds of this one's time.
-    public var renewAt: Timestamp {
-        certificate.notBefore + certificate.notAfter.since(certificate.notBefore) * 2 / 3
+    /// When to ask for the next certificate.
+    public var renewAt: Timestamp { certificate.renewAt }
+
+    /// The credentials that follow these, from what the authority has answered.
+    /// - Throws: unless the key of a known authority has signed both certificates, for this node.
+    public func renewed(
+        key: PrivateKey, certificate: Certificate, authority: Certificate, at now: Timestamp
+    ) throws(CertificateError) -> NodeCredentials {
+        guard authority.identity == nil, certificate.identity == identity, authority.isValid(at: now),
+            authorities.contains(where: authority.isSigned)
+        else { throw .wrongAuthority }
+        try certificate.check(issuedBy: authority, at: now)
+        let others = authorities.filter { !authority.isSigned(by: $0) }
+        return try NodeCredentials(key: key, certificate: certificate, authorities: [authority] + others)
     }
 
     /// What the operator is to know about the end of the certificate; nil as long as there is time.
@@ -33,8 +44,8 @@ public struct NodeCredentials: Sendable {
         let state =
             certificate.notAfter < now
             ? "has expired: no other node lets this one in" : "expires in \(days) days"
-        return "this node's certificate \(state); a new one comes with an empty data directory and `apus "
-            + "cluster join`, one node after the other"
+        return "this node's certificate \(state); the node that lets nodes join renews it, and must be "
+            + "up before it expires"
     }
 
     // MARK: Files

@@ -53,19 +53,14 @@ final class StateFile {
     }
 
     /// Opens an existing file.
-    init(path: String, what: String) throws(StoreError) {
+    /// - Parameter isUnchanging: the file belongs to a backup, and is only read.
+    init(path: String, what: String, isUnchanging: Bool = false) throws(StoreError) {
         self.path = path
         self.what = what
         do {
-            connection = try Connection(path: path, create: false)
-            // Many are open at once: each gets little memory.
-            try connection.setLookaside(slotBytes: 256, slots: 64)
-            try connection.pragma("locking_mode=EXCLUSIVE")
-            try connection.pragma("synchronous=NORMAL")
-            try connection.pragma("cache_size=-48")
-            // A log that has grown while a snapshot was read shrinks again.
-            try connection.pragma("journal_size_limit=4194304")
-            try connection.keepLogOnClose()
+            connection =
+                try isUnchanging ? Connection(unchanging: path) : Connection(path: path, create: false)
+            if !isUnchanging { try Self.prepare(connection) }
             let version = Int(try connection.pragma("user_version") ?? "") ?? 0
             let meta = try connection.statement(
                 "SELECT appliedEpoch, appliedPosition, appliedHash, appliedTime FROM meta WHERE id = 1")
@@ -89,6 +84,17 @@ final class StateFile {
         } catch {
             throw .damaged(what: what, detail: "\(error)")
         }
+    }
+
+    private static func prepare(_ connection: Connection) throws(SQLiteError) {
+        // Many are open at once: each gets little memory.
+        try connection.setLookaside(slotBytes: 256, slots: 64)
+        try connection.pragma("locking_mode=EXCLUSIVE")
+        try connection.pragma("synchronous=NORMAL")
+        try connection.pragma("cache_size=-48")
+        // A log that has grown while a snapshot was read shrinks again.
+        try connection.pragma("journal_size_limit=4194304")
+        try connection.keepLogOnClose()
     }
 
     /// Runs `body` with SQLite's errors told as the store's.

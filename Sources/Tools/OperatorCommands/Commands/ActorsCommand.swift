@@ -4,9 +4,11 @@ import Identifiers
 
 struct ActorsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "actors", abstract: "Lists, shows and parks actors, and copies their databases.",
+        commandName: "actors",
+        abstract: "Lists, shows, parks and restores actors, and copies their databases.",
         subcommands: [
-            List.self, Show.self, Park.self, Release.self, ExportDatabase.self, ImportDatabase.self,
+            List.self, Show.self, Park.self, Release.self, Restore.self, ExportDatabase.self,
+            ImportDatabase.self,
         ])
 
     struct List: AsyncParsableCommand {

@@ -1,0 +1,141 @@
+import ByteCoding
+import ClientProtocol
+import Foundation
+import Identifiers
+import MailboxCore
+import PartitionStore
+import ScheduleCore
+import TimeAndChance
+import WorkflowCore
+
+/// Puts an image into the place of what a parked actor has, a piece in each record. The reason of the parking
+/// says that pieces are missing, so no code sees half an actor, also after a crash.
+extension LiveActor {
+    private static let halfRestored = "its restore has not ended: "
+
+    private func parking(restoring source: String) -> Parking {
+        Parking(cause: .byHand, reason: Self.halfRestored + source.prefix(100), since: now.rawValue)
+    }
+
+    func refuseIfHalfRestored() throws(ActorError) {
+        guard run.record.parking?.reason.hasPrefix(Self.halfRestored) == true else { return }
+        throw ActorError(
+            "half_restored", "\(address) is half restored: repeat `apus actors restore`", group: "actor")
+    }
+
+    private func refuseUnlessParked() throws(ActorError) {
+        guard run.record.parking != nil, !isHeld else { throw .notRestorable("\(address) is not parked") }
+    }
+
+    /// Answers with a piece of what the tables have, without the database, which has a request of its own.
+    func readImage(_ number: UInt64, _ request: ShardRequest) throws {
+        try refuseUnlessParked()
+        try refuseIfHalfRestored()
+        let position = shard.store.appliedPosition(of: partition)
+        guard let stored = try shard.store.actor(id, in: partition) else {
+            throw ActorError.notFound(address)
+        }
+        let image = try ActorImage(stored, at: position) { (space) throws(StoreError) in
+            space == .page ? [] : try shard.store.items(of: id, in: partition, space: space)
+        }
+        let piece = image.pieces.dropFirst(Int(clamping: number)).first ?? ActorImage()
+        answer(request, Data(piece.encoded()).base64EncodedString())
+    }
+
+    /// Records an actor that has nothing yet, without any of its code.
+    func createEmpty(replacing tombstone: Tombstone?, for source: String) {
+        (run.record.parking, run.isChanged) = (parking(restoring: source), true)
+        let operations = creation(replacing: tombstone, at: now) + [.set(.state, Array("{}".utf8))]
+        append(operations, of: tombstone?.id, wake: .never)
+        id = ActorID(rawValue: lastPosition.rawValue)
+    }
+
+    func restore(_ text: String, from source: String, _ steering: Steering, _ request: ShardRequest) throws {
+        try refuseUnlessParked()
+        let (piece, parking) = (try ActorImage(piece: text, in: log), parking(restoring: source))
+        guard piece.head != nil || run.record.parking?.reason == parking.reason else {
+            throw ActorError.notRestorable("another restore of \(address) has come in between")
+        }
+        var operations = try piece.head.map(replace) ?? []
+        operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
+        run.record.parking = piece.isLast ? Self.parking(by: steering, at: now) : parking
+        (run.isChanged, refusal) = (true, .parked(address, parking))
+        if piece.isLast {
+            let (memory, tell) = note(steering, request, "the actor is restored from \(source)")
+            record(operations + memory, tell)
+        } else {
+            let outcome = SteeringOutcome(changed: true, detail: parking.reason)
+            record(operations) { request.reply(.success(.output(outcome.document))) }
+        }
+        // Memory has what the actor was; the next request reads the tables.
+        shard.unreadable[timerKey] = nil
+        phase = .departing
+        whenCommitted { [self] in shard.depart(self) }
+    }
+
+    /// Takes the row of an image, and deletes the items that the image replaces. Messages that came later
+    /// and still wait stay: their senders were told that they are durable.
+    private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
+        var restored = try head.runRecord(at: createdAt)
+        let origin = restored.life.origin ?? head.id.rawValue
+        restored.life.origin = origin == id.rawValue ? nil : origin
+        (restored.steering, restored.crashWakes) = (run.record.steering, 0)
+        run.record = restored
+        let deletions = ActorImage.spaces.map { space -> TurnOperation in
+            let last =
+                space == .message
+                ? TurnOperation.itemID(Self.lastMessage(at: head.position))
+                : [UInt8](repeating: 0xFF, count: 32)
+            return .deleteRange(space, from: [], through: last)
+        }
+        return deletions + [.set(.state, head.state), .set(.input, head.input)]
+    }
+}
+
+extension ActorImage {
+    /// Reads a piece that came from outside. An actor must be able to load whatever passes.
+    init(piece text: String, in log: PartitionLog) throws(ActorError) {
+        do {
+            self = try Self.decode(Array(Data(base64Encoded: text) ?? Data()))
+            for item in items { try item.check() }
+            guard let head else { return }
+            for json in [head.state] + (head.input.isEmpty ? [] : [head.input]) {
+                _ = try JSONScanner.validate(json.span)
+            }
+            guard try head.runRecord(at: 0).status != .destroyed, head.position <= log.position else {
+                throw WireError.invalid("it shows no actor of this partition's past")
+            }
+        } catch { throw .notRestorable("the image cannot be used: \(error)") }
+    }
+}
+
+extension ActorImage.Head {
+    fileprivate func runRecord(at time: UInt64) throws(WireError) -> RunRecord {
+        run.isEmpty ? RunRecord(status: .pending, since: time, startedAt: time) : try RunRecord.decode(run)
+    }
+}
+
+extension ActorImage.Item {
+    fileprivate func check() throws {
+        let fits: Bool
+        switch space {
+        case .history: fits = try id == TurnOperation.itemID(HistoryEntry.decode(body).sequence)
+        case .message: fits = try id == TurnOperation.itemID(QueuedMessage.decode(body).number)
+        case .page where id == PageItems.countID: fits = try PageItems.count(body) < .max
+        case .page: fits = try TurnOperation.itemNumber(id) < UInt32.max && body.count == PageDelta.pageBytes
+        case .event:
+            var events = RetainedEvents()
+            return try events.restore(id: id, value: body)
+        default:
+            var schedules = ScheduleBook()
+            return try schedules.restore(id: id, value: body)
+        }
+        if !fits { throw WireError.invalid("an item does not fit its identifier") }
+    }
+}
+
+extension ActorError {
+    fileprivate static func notRestorable(_ reason: String) -> ActorError {
+        ActorError("not_restorable", reason, group: "actor")
+    }
+}

@@ -1,0 +1,92 @@
+import ActorHost
+import ByteCoding
+import ClusterMembership
+import Identifiers
+import Logging
+import MeshProtocol
+import MeshTransport
+import PlacementCore
+import TimeAndChance
+
+/// Renews this member's key and certificate, and those of others if the authority's key is here.
+///
+/// The connection proves which node asks, so a member gets a certificate for itself only. It runs apart from
+/// the loop of the mesh because it waits for the disk.
+actor CertificateRenewal {
+    private static let version: UInt8 = 1
+    private static let pauseMax = Duration.seconds(3_600)
+
+    private let directory: MemberDirectory
+    private let transport: MeshTransport
+    private let maps: MapBoard
+    private let logger: Logger
+    /// The key for which a certificate was asked.
+    private var nextKey: PrivateKey?
+    private var task: Task<Void, any Error>?
+    private var now: Timestamp { SystemClock().reading().wall }
+
+    init(_ directory: MemberDirectory, _ transport: MeshTransport, maps: MapBoard, logger: Logger) {
+        (self.directory, self.transport, self.maps, self.logger) = (directory, transport, maps, logger)
+    }
+
+    func start() {
+        task = Task {
+            var pause = Duration.seconds(1)
+            while true {
+                try await Task.sleep(for: pause)
+                do { try await askIfDue() } catch {
+                    logger.error("the certificate cannot be renewed: \(error)")
+                }
+                pause = min(pause * 2, Self.pauseMax)
+            }
+        }
+    }
+
+    func stop() { task.take()?.cancel() }
+
+    private func askIfDue() async throws {
+        guard let credentials = directory.membership?.credentials, let warning = credentials.warning(at: now)
+        else { return }
+        if nextKey != nil { logger.warning("\(warning)") }
+        let key = try nextKey ?? PrivateKey()
+        nextKey = key
+        let (request, me) = (try CertificateRequest(for: key), credentials.identity.node)
+        if let issued = try directory.renewCertificate(of: me, request, at: now) {
+            return try await take(issued.certificate, issued.authority)
+        }
+        // The map does not say which member has the authority's key.
+        for node in maps.map?.nodes ?? [] where node.isUp && node.id != me {
+            await send(ClusterFrames.renewal, [request.der], to: node.id)
+        }
+    }
+
+    func received(_ frame: Frame, from node: NodeID) async {
+        do {
+            var reader = ByteReader(frame.payload)
+            guard task != nil, maps.map?[node] != nil, try reader.byte() == Self.version else { return }
+            guard frame.kind == ClusterFrames.renewal else {
+                return try await take(Certificate(der: reader.blob()), Certificate(der: reader.blob()))
+            }
+            let request = CertificateRequest(der: try reader.blob())
+            guard let issued = try directory.renewCertificate(of: node, request, at: now) else { return }
+            await send(ClusterFrames.renewalAnswer, [issued.certificate.der, issued.authority.der], to: node)
+        } catch { logger.error("a renewal of a certificate with node \(node.rawValue) failed: \(error)") }
+    }
+
+    private func take(_ certificate: Certificate, _ authority: Certificate) async throws {
+        guard let key = nextKey, let old = directory.membership?.credentials else { return }
+        let new = try old.renewed(key: key, certificate: certificate, authority: authority, at: now)
+        try directory.replace(new)
+        nextKey = nil
+        try await transport.renew(new)
+        logger.notice("this node has a new key and certificate")
+    }
+
+    private func send(_ kind: FrameKind, _ parts: [[UInt8]], to node: NodeID) async {
+        var writer = ByteWriter()
+        writer.byte(Self.version)
+        for part in parts { writer.blob(part) }
+        // A release that does not know the frame ends the connection: on this lane that costs least.
+        _ = await transport.send(Frame(kind, writer.bytes), to: node, on: .bulk)
+    }
+}

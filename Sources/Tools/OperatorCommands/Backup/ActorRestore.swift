@@ -1,0 +1,187 @@
+import ByteCoding
+import ClientProtocol
+import DurableFiles
+import Foundation
+import Identifiers
+import NIOHTTP1
+import PartitionStore
+import WorkflowCore
+
+/// Brings one actor of a running cluster back to an image, and keeps the image that this replaces.
+struct ActorRestore {
+    /// In base64 it fits into the input of an action.
+    private static let pieceBytesMax = 3_000_000
+    private static let parkingReason = "for a restore"
+
+    let address: ActorAddress
+    let node: NodeConnection
+    let folder: BackupFolder
+    let person: String
+
+    // MARK: Images
+
+    /// The actor as a backup has it.
+    func image(inBackup name: String) async throws(OperatorFailure) -> ActorImage {
+        let manifest = try folder.manifest(name)
+        guard let ring = manifest.origin?.ring else { throw .ended("\(name) is damaged") }
+        guard try await cluster() == manifest.cluster else {
+            throw .ended("\(name) is a backup of another cluster, \(manifest.cluster)")
+        }
+        var image = ActorImage()
+        if let part = manifest.parts.first(where: { $0.partition == ring.partition(of: address).rawValue }) {
+            try folder.check(part)
+            do { image = try ActorImage(of: address, inTables: folder.file(of: part)) } catch {
+                throw .ended("\(error)")
+            }
+        }
+        guard image.head != nil, image.run?.status != .destroyed else {
+            throw .ended("the backup \(name) has no actor \(address); --at chooses another backup")
+        }
+        return image
+    }
+
+    /// What the last restore has replaced.
+    func replacedImage() async throws(OperatorFailure) -> ActorImage {
+        guard let path = try await replacedFiles().last else {
+            throw .ended("\(folder.path) knows of no restore of \(address)")
+        }
+        do { return try ActorImage.decode(Array(Data(contentsOf: URL(filePath: path)))) } catch {
+            throw .ended("\(path) cannot be read: \(error)")
+        }
+    }
+
+    private func cluster() async throws(OperatorFailure) -> String {
+        try node.decode(StatusDocument.self, from: await node.get("/status")).cluster
+    }
+
+    /// Files are numbered, so that no restore overwrites what an earlier one has kept.
+    private func replacedFiles() async throws(OperatorFailure) -> (last: String?, next: String) {
+        let name = String(XXH64.hash(Array("\(try await cluster())/\(address)".utf8)), radix: 16)
+        func path(_ number: Int) -> String { "\(folder.path)/replaced/\(name)-\(number).actor" }
+        var count = 0
+        while DurableFile.exists(path(count + 1)) { count += 1 }
+        return (count > 0 ? path(count) : nil, path(count + 1))
+    }
+
+    /// The actor as it is; it must be parked.
+    private func currentImage() async throws(OperatorFailure) -> ActorImage {
+        var image = ActorImage()
+        for number in UInt64(0)... {
+            let text = try await steer(.readImage(piece: number)).detail
+            guard let piece = try? ActorImage.decode(Array(Data(base64Encoded: text) ?? Data())) else {
+                throw .ended("the node's image of \(address) cannot be read: use the `apus` of its release")
+            }
+            image.head = image.head ?? piece.head
+            image.items += piece.items
+            if piece.isLast { break }
+        }
+        let (file, size) = (try await node.database(of: address), PageDelta.pageBytes)
+        guard !file.isEmpty else { return image }
+        let count = file.count / size
+        image.items.append(.init(.page, id: PageItems.countID, body: TurnOperation.itemID(UInt64(count))))
+        image.items += (0..<count).map {
+            .init(.page, id: PageItems.id(of: UInt32($0 + 1)), body: Array(file[$0 * size..<($0 + 1) * size]))
+        }
+        return image
+    }
+
+    // MARK: Restoring
+
+    /// - Returns: whether the actor stays parked, as it was before.
+    func apply(_ image: ActorImage, from source: String) async throws(OperatorFailure) -> Bool {
+        let pieces = try Self.pieces(of: image)
+        let staysParked = try await parkAndKeep()
+        guard image.head != nil else {
+            _ = try await node.send(.DELETE, "/actors/\(address)")
+            return false
+        }
+        for piece in pieces {
+            _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
+        }
+        if !staysParked { _ = try await steer(.release) }
+        return staysParked
+    }
+
+    private static func pieces(of image: ActorImage) throws(OperatorFailure) -> [[UInt8]] {
+        var image = image
+        // The answer may have come and gone since, and the run would wait for ever.
+        image.items.removeAll { $0.openCall != nil }
+        let pieces = image.pieces.map { $0.encoded() }
+        guard pieces.allSatisfy({ $0.count <= pieceBytesMax }) else {
+            throw .ended(
+                "the actor has an input, a message or a result of more than 3 MB, the limit of a restore")
+        }
+        return pieces
+    }
+
+    /// Stops the actor, and writes down what it is.
+    /// - Returns: whether it was parked for another reason.
+    private func parkAndKeep() async throws(OperatorFailure) -> Bool {
+        let parked: Outcome
+        do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
+            guard case .refused(let refusal) = error, refusal.code == "not_found" else { throw error }
+            try await keep(ActorImage())
+            return false
+        }
+        do throws(OperatorFailure) { try await keep(currentImage()) } catch {
+            // The restore that was cut off has kept it.
+            if case .refused(let refusal) = error, refusal.code == "half_restored" { return false }
+            if parked.changed { _ = try? await steer(.release) }
+            throw error
+        }
+        return !parked.detail.hasSuffix(Self.parkingReason)
+    }
+
+    private func keep(_ image: ActorImage) async throws(OperatorFailure) {
+        // What cannot be put back is not replaced.
+        _ = try Self.pieces(of: image)
+        let path = try await replacedFiles().next
+        do {
+            try DurableFile.createDirectory(folder.path + "/replaced")
+            try DurableFile.replace(path, with: image.encoded())
+        } catch { throw .ended("nothing was restored, because it could not be undone: \(error)") }
+    }
+
+    private struct Outcome: Decodable {
+        var changed: Bool
+        var detail: String
+    }
+
+    private func steer(_ command: Steering.Command) async throws(OperatorFailure) -> Outcome {
+        struct Answer: Decodable { var output: Outcome }
+        let steering = Steering(command, by: person)
+        let bytes = try await node.send(
+            .POST, "/actors/\(address)/actions/\(steering.action)", steering.document.bytes)
+        return try node.decode(Answer.self, from: bytes).output
+    }
+}
+
+extension ActorImage {
+    fileprivate var run: RunRecord? { head.flatMap { try? RunRecord.decode($0.run) } }
+
+    /// For the operator who is to decide.
+    var summary: [String] {
+        guard let head else { return ["  there was no such actor"] }
+        func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
+        let state = String(decoding: WrittenDate.asText(head.state), as: UTF8.self)
+        var lines = [
+            "  state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
+            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : "under way")",
+            "  history   \(count(.history))", "  messages  \(count(.message))",
+            "  database  \(Phrases.bytes(UInt64(max(0, count(.page) - 1) * PageDelta.pageBytes)))",
+        ]
+        if run?.status.hasEnded != true {
+            lines.append("its run goes on from there: later steps and messages to other actors happen again")
+        }
+        return lines + items.compactMap(\.openCall).map { "its open call of \($0) is made again" }
+    }
+}
+
+extension ActorImage.Item {
+    /// The actor whose answer this entry of a history waits for.
+    fileprivate var openCall: String? {
+        guard space == .history, case .call(let sent, _, .waiting)? = try? HistoryEntry.decode(body).operation
+        else { return nil }
+        return sent.target
+    }
+}

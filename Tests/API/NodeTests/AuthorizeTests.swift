@@ -1,0 +1,144 @@
+import Apus
+import ApusClient
+import ClientGateway
+import ClientProtocol
+import Foundation
+import Identifiers
+import Logging
+import NIOHTTP1
+import NodeAssembly
+import OperatorCommands
+import Testing
+
+private struct Diary: DurableActor {
+    struct State: DurableState { var count = 0 }
+    struct Queues: Declarations { let notes = Queue<Int>() }
+    struct Events: Declarations { let changed = Event<Int>() }
+    struct Actions: Declarations {
+        let add = Action<Int, Int> { turn, amount in
+            turn.state.count += amount
+            return turn.state.count
+        }
+    }
+
+    func authorize(_ caller: Caller, _ request: AccessRequest) throws -> Bool {
+        switch request.key.parts[0] {
+        case "trap": return request.key.parts[1].isEmpty
+        case "slow": return sleep(5) == 0
+        case "echo": throw ActorError("seen", "\(request.operation)")
+        case let owner: return owner == caller.name
+        }
+    }
+}
+
+private struct Vault: DurableActor {
+    func authorize(_ caller: Caller, _ request: AccessRequest) throws {
+        if caller.name != "ann" { throw ActorError("locked", "for ann") }
+    }
+}
+
+private struct Porch: DurableActor {}
+
+private struct House: Registry { let diary = Diary(), vault = Vault(), porch = Porch() }
+
+@Suite("Kinds that decide who may use them", .timeLimit(.minutes(2)))
+struct AuthorizeTests {
+    private struct Lab {
+        var port: Int
+        var tokens = ["operator": String(repeating: "k", count: 40)]
+
+        func http(_ name: String) -> NodeConnection {
+            NodeConnection(NodeLocation(host: "127.0.0.1", port: port), token: tokens[name])
+        }
+
+        func refusal(
+            _ name: String, _ method: HTTPMethod, _ path: String, _ body: String = ""
+        ) async throws -> ActorError? {
+            do { _ = try await http(name).send(method, "/actors" + path, Array(body.utf8)) } catch {
+                guard case .refused(let refusal) = error else { throw error }
+                return refusal
+            }
+            return nil
+        }
+    }
+
+    private func withLab(_ body: (Lab) async throws -> Void) async throws {
+        struct Made: Decodable { var token: String }
+        var configuration = NodeConfiguration(
+            dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
+        defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
+        var lab = Lab(port: 0)
+        try configuration.gateway.access.require(operatorToken: #require(lab.tokens["operator"]))
+        let node = try await Node.start(
+            House(), configuration: configuration,
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+        lab.port = node.port
+        for name in ["ann", "bob"] {
+            let wish = Array(#"{"name":"\#(name)","may":["call","read"]}"#.utf8)
+            let http = lab.http("operator")
+            lab.tokens[name] = try http.decode(Made.self, from: await http.send(.POST, "/access", wish)).token
+        }
+        try await body(lab)
+        try await node.stop()
+    }
+
+    @Test func everyRouteAsksAndARefusalCreatesNothing() async throws {
+        let routes: [(HTTPMethod, String, String, AccessRequest.Operation)] = [
+            (.PUT, "", "", .create), (.POST, "/actions/apus:start", "", .create),
+            (.POST, "/actions/add", "1", .action("add")), (.POST, "/await", "", .awaitRun),
+            (.POST, "/queues/notes", #"{"body":1}"#, .send(queue: "notes")),
+            (.GET, "/events/changed", "", .subscribe(event: "changed")),
+            (.GET, "/events/@changes", "", .read),
+            (.GET, "", "", .read), (.GET, "/history", "", .read), (.GET, "/database", "", .read),
+            (.POST, "/database/query", #"{"sql":"SELECT 1"}"#, .read),
+            (.POST, "/actions/apus:saved-run", "", .read),
+        ]
+        try await withLab { (lab) async throws in
+            for (method, path, body, operation) in routes {
+                #expect(try await lab.refusal("bob", method, "/diary/ann" + path, body)?.code == "forbidden")
+                #expect(
+                    try await lab.refusal("bob", method, "/diary/echo" + path, body)?.message
+                        == "\(operation)")
+            }
+            #expect(try await lab.refusal("operator", .GET, "/diary/ann")?.code == "not_found")
+            #expect(try await lab.http("ann").send(.PUT, "/actors/diary/ann") == Array("{}".utf8))
+            #expect(try await lab.refusal("bob", .PUT, "/vault/v")?.code == "locked")
+            #expect(try await lab.refusal("ann", .PUT, "/vault/v") == nil)
+            for (query, code) in [("", "forbidden"), ("?kind=diary", "forbidden"), ("?kind=porch", nil)] {
+                #expect(try await lab.refusal("bob", .GET, query)?.code == code)
+            }
+        }
+    }
+
+    @Test func aWebSocketIsAskedAboutAndKeepsItsOrder() async throws {
+        try await withLab { (lab) async throws in
+            var configuration = ClientConfiguration()
+            configuration.accessToken = lab.tokens["ann"]
+            let connection = ApusConnection(host: "127.0.0.1", port: lab.port, configuration: configuration)
+            let (replies, sink) = AsyncStream<Bool>.makeStream()
+            for number in 1...100 {
+                for key in ["ann", "bob"] {
+                    let address = try #require(ActorAddress(path: "diary/" + key))
+                    connection.submit(address, .call(action: "add", input: Payload("1"))) { reply in
+                        sink.yield((try? reply.get()) == (key == "ann" ? .output(Payload("\(number)")) : nil))
+                    }
+                }
+            }
+            for await isRight in replies.prefix(200) { #expect(isRight) }
+            await connection.close()
+        }
+    }
+
+    @Test func aBugRefusesItsRequestAndCostsABoundedNumberOfThreads() async throws {
+        try await withLab { (lab) async throws in
+            #expect(try await lab.refusal("ann", .PUT, "/diary/slow")?.code == "forbidden")
+            for _ in 0..<3 {
+                #expect(try await lab.refusal("bob", .PUT, "/diary/bob") == nil)
+                #expect(try await lab.refusal("bob", .PUT, "/diary/trap")?.code == "forbidden")
+            }
+            #expect(try await lab.refusal("bob", .PUT, "/diary/bob")?.code == "forbidden")
+            #expect(try await lab.refusal("ann", .PUT, "/diary/ann") == nil)
+        }
+    }
+}

@@ -1,0 +1,47 @@
+import ConsensusCore
+import ControlCore
+import Identifiers
+import PlacementCore
+import Testing
+
+@Suite("Who may ask the control plane for what")
+struct SenderTests {
+    @Test("A70: the leader takes what a node says of a process or a partition only from that process's node")
+    func aMemberSpeaksForItself() throws {
+        var electorate = try Electorate()
+        let leader = electorate.elect()
+        let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3)
+        func ask(_ body: ControlRequest.Body, from index: Int) -> ControlReply.Body? {
+            electorate.handle(
+                .request(ControlRequest(id: 1, body: body), from: Electorate.peer(index)), at: leader)
+            for _ in 0..<5 { electorate.tick() }
+            return electorate.takeReplies().last?.reply.body
+        }
+        func onlyItself(_ command: Command) {
+            #expect(ask(.commands([command]), from: other) == .unavailable(nil), "\(command)")
+            #expect(ask(.commands([command]), from: victim) != .unavailable(nil), "\(command)")
+        }
+        onlyItself(.register(Electorate.registration(node: victim, store: victim + 1)))
+        onlyItself(.register(Electorate.registration(node: nil, store: victim + 1, last: 1)))
+        let life = try #require(electorate.servers[leader].state.map?[Electorate.node(victim)]?.life)
+        onlyItself(.confirm(life))
+        let id = PartitionID(0)
+        var entry = try #require(electorate.servers[leader].state.map?[id])
+        if let first = electorate.servers[leader].state.map?[Electorate.node(0)], victim != 0 {
+            _ = ask(.commands([.nodeDown(first.id, first.incarnation, .operator)]), from: other)
+        }
+        let grants: [Command] = [
+            .promote(id, entry.revision, to: life),
+            .forcePromote(id, entry.revision, to: life, acceptsDataLoss: true),
+        ]
+        _ = ask(.commands(grants), from: leader)
+        entry = try #require(electorate.servers[leader].state.map?[id])
+        try #require(entry.owner == life)
+        onlyItself(.changeInSync(id, entry.epoch, entry.revision, .drop(life.replica)))
+        #expect(ask(.voters(Raft.Change(.remove(life.replica))), from: other) == .unavailable(nil))
+        #expect(
+            ask(.commands([.nodeDown(life.node, life.incarnation, .silent)]), from: other)
+                == .unavailable(nil))
+        onlyItself(.nodeDown(life.node, life.incarnation, .reported))
+    }
+}

@@ -1,0 +1,143 @@
+import ActorHost
+import Apus
+import ByteCoding
+import ClientProtocol
+import Foundation
+import Identifiers
+import Logging
+import NodeAssembly
+import PartitionStore
+import Testing
+
+@testable import OperatorCommands
+
+private struct Ledger: DurableActor {
+    struct State: DurableState { var notes: [String] = [] }
+    struct Queues: Declarations { let entries = CompletableQueue<Int, String>(), unread = Queue<Int>() }
+    struct Actions: Declarations { let notes = Query<Int> { $0.state.notes.count } }
+    var migrations: [SQL] { ["CREATE TABLE entry(body BLOB)"] }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let name = "\(workflow.uuid())"
+        try await workflow.loop("entries") { loop in
+            let entry = try await loop.next("wait", from: \.entries)
+            try await loop.turn("keep") { turn in
+                turn.state.notes.append(String(repeating: "n", count: 3_000))
+                _ = try turn.db.execute("INSERT INTO entry VALUES(randomblob(\(entry.body)))")
+            }
+            try await entry.complete(name)
+        }
+    }
+}
+
+private struct Books: Registry { let ledger = Ledger() }
+
+@Suite("Restoring one actor", .timeLimit(.minutes(5)))
+final class ActorRestoreTests {
+    private let place = NSTemporaryDirectory() + "apus-restore-\(UUID())"
+    private let address: ActorAddress
+    private var node: Node
+
+    init() async throws {
+        address = try #require(ActorAddress(path: "ledger/a"))
+        node = try await Self.start(place)
+    }
+
+    deinit { try? FileManager.default.removeItem(atPath: place) }
+
+    private static func start(_ directory: String) async throws -> Node {
+        try await Node.start(
+            Books(), configuration: NodeConfiguration(dataDirectory: directory, port: 0),
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+    }
+
+    private var restore: ActorRestore {
+        ActorRestore(
+            address: address, node: NodeConnection(NodeLocation(host: "127.0.0.1", port: node.port)),
+            folder: BackupFolder(path: place + "/backups"), person: "ann")
+    }
+
+    @discardableResult
+    private func ask(_ operation: ActorRequest.Operation, key: String? = nil) async throws -> ActorReply {
+        try await node.host.perform(
+            ActorRequest(target: address, operation: operation, identity: key.map { .key($0) }))
+    }
+
+    @discardableResult
+    private func enter(bytes: Int = 10, key: String? = nil) async throws -> ActorReply {
+        try await ask(.request(queue: "entries", body: Payload("\(bytes)"), timeoutMillis: nil), key: key)
+    }
+
+    private func backUp() async throws -> ActorImage {
+        try await restore.image(
+            inBackup: BackupRun(from: restore.node, to: restore.folder, rate: nil).run().name)
+    }
+
+    private func notes() async throws -> Int? {
+        guard case .output(let output) = try await ask(.action("notes", input: .null)) else { return nil }
+        return Int(output.text)
+    }
+
+    @Test func anActorGoesBackAndThatIsUndone() async throws {
+        for _ in 0..<3 { try await enter(bytes: 800_000) }
+        try await ask(.send(queue: "unread", body: Payload("1")))
+        let (image, before) = (try await backUp(), try await restore.node.database(of: address))
+        try await enter(bytes: 100_000, key: "later")
+        try await ask(.send(queue: "unread", body: Payload("2")))
+        let after = try await restore.node.database(of: address)
+        #expect(try await restore.apply(image, from: "then") == false)
+        try await enter(key: "later")
+        #expect(try await notes() == 3)
+        #expect(try await restore.node.database(of: address).hashValue == before.hashValue)
+        #expect(try await backUp().items.count { $0.space == .message } == 2)
+        _ = try await restore.apply(restore.replacedImage(), from: "before")
+        #expect(try await restore.node.database(of: address).hashValue == after.hashValue)
+        try await enter()
+        #expect(try await notes() == 5)
+        try await node.stop()
+    }
+
+    @Test("W8: a destroyed actor comes back with the same run", arguments: [nil, "remembered"])
+    func destroyed(key: String?) async throws {
+        let name = try await enter(key: key)
+        let image = try await backUp()
+        try await ask(.destroy)
+        _ = try await restore.apply(image, from: "then")
+        #expect(try await enter() == name)
+        #expect(try await notes() == 2)
+        _ = try await restore.apply(restore.replacedImage(), from: "before")
+        await #expect(throws: ActorError.notFound(address)) { try await self.ask(.describe) }
+        try await node.stop()
+    }
+
+    @Test func noCodeSeesHalfAnActorAndTheCommandCanBeRepeated() async throws {
+        try await enter()
+        let image = try await backUp()
+        try await enter()
+        func refusal(_ command: Steering.Command) async -> String? {
+            do { try await ask(.steer(Steering(command))) } catch { return (error as? ActorError)?.code }
+            return nil
+        }
+        let pieces = image.pieces.map { Data($0.encoded()).base64EncodedString() }
+        #expect(await refusal(.restore(piece: pieces[0], source: "a")) == "not_restorable")
+        #expect(await refusal(.park(reason: "")) == nil)
+        #expect(await refusal(.restore(piece: "AQE=", source: "a")) == "not_restorable")
+        #expect(await refusal(.restore(piece: pieces[0], source: "a")) == nil)
+        try await node.stop()
+        node = try await Self.start(place)
+        #expect(await refusal(.release) == "half_restored")
+        #expect(await refusal(.restore(piece: pieces[1], source: "b")) == "not_restorable")
+        _ = try await restore.apply(image, from: "then")
+        #expect(try await notes() == 1)
+        try await node.stop()
+    }
+
+    @Test func theFormatStays() async throws {
+        try await node.stop()
+        let golden: [UInt8] = [1, 0, 1, 7, 9, 2, 0x7B, 0x7D, 0, 0, 1, 2, 1, 5, 1, 6]
+        let image = try ActorImage.decode(golden)
+        #expect(image.head?.id.rawValue == 7 && image.head?.position.rawValue == 9 && !image.isLast)
+        #expect(image.items == [.init(.message, id: [5], body: [6])] && image.encoded() == golden)
+    }
+}
