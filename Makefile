@@ -19,7 +19,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 	exit $$status
 
 .DEFAULT_GOAL := help
-.PHONY: help deps run test lint bench fuzz guide dist format clean
+.PHONY: help deps run test lint bench bench-peers fuzz guide dist format clean
 .PHONY: image image-chaos cluster-up cluster-down chaos chaos-local deploy-check
 
 help: ## Show this list
@@ -37,6 +37,7 @@ run: deps ## Start a node, kill it in the middle of its work, and watch nothing 
 
 test: deps lint ## Check the style, build, and run all tests
 	swift build --build-tests
+	./Scripts/count-instructions
 	./Scripts/run-tests
 
 lint: ## Say what `make format` would change, and what it cannot mend
@@ -44,7 +45,12 @@ lint: ## Say what `make format` would change, and what it cannot mend
 		Benchmarks/Package.swift Benchmarks/Sources
 
 bench: deps ## Measure speed and memory beside the machine's limits
+	@./Scripts/install-missing wrk nginx-light
 	cd Benchmarks && swift run -c release bench
+
+bench-peers: deps ## Do the same durable steps with Apus, and with DBOS on SQLite and on PostgreSQL
+	@./Scripts/install-missing python3-venv postgresql strace
+	cd Benchmarks && swift build -c release && peers/compare
 
 fuzz: deps ## Fuzz every decoder for SECONDS_EACH=10 seconds
 	./Scripts/fuzz $(SECONDS_EACH)

@@ -306,6 +306,9 @@ let package = Package(
         // With bugs; optimised, as users' code is.
         support("RogueActors", ["Apus"], optimised: true),
         supportingProgram("RogueNode", ["RogueActors", "ApusNode"]),
+        // For Scripts/count-instructions.
+        supportingProgram(
+            "count-steps", ["Apus", "ActorHost", "ClientProtocol", "Identifiers", "StoreInMemory", logging]),
         // Written against an earlier release.
         .executableTarget(
             name: "ReleasedProgram", dependencies: ["Apus", "ApusClient", "ApusNode"],

@@ -18,18 +18,34 @@ struct Figure: Codable {
     var reached: Bool
 }
 
+extension Figure {
+    /// - Parameters:
+    ///   - beside: a limit of the same run, and its name.
+    ///   - wanted: the target in words, and whether it is reached.
+    init(
+        _ name: String, _ value: Double, _ unit: String, beside: (Double, String)? = nil,
+        wanted: (String, Bool) = ("-", true)
+    ) {
+        self.init(
+            name: name, value: value, unit: unit, limit: beside?.0, limitName: beside?.1, target: wanted.0,
+            reached: wanted.1)
+    }
+}
+
 @main
 struct Bench {
     static func main() async throws {
         let arguments = Array(CommandLine.arguments.dropFirst())
         if arguments.first == "child" { return try await Sections.runChild(Array(arguments.dropFirst())) }
         if arguments.first == "node" { return try await ClusterChild.run(Array(arguments.dropFirst())) }
+        if arguments.first == "peer" { return try await Sections.runAsPeer(Array(arguments.dropFirst())) }
         let wanted = Set(arguments)
         var figures: [Figure] = []
         for (name, section) in Sections.all where wanted.isEmpty || wanted.contains(name) {
             FileHandle.standardError.write(Data("measuring \(name) …\n".utf8))
             let made = try await section()
             for figure in made { print(line(figure)) }
+            fflush(nil)
             figures += made
         }
         let encoder = JSONEncoder()
@@ -37,6 +53,10 @@ struct Bench {
         try FileManager.default.createDirectory(atPath: "results", withIntermediateDirectories: true)
         try encoder.encode(figures).write(to: URL(fileURLWithPath: "results/bench.json"))
         print("written: results/bench.json")
+    }
+
+    static func setting(_ name: String) -> Int? {
+        ProcessInfo.processInfo.environment[name].flatMap { Int($0) }
     }
 
     static func line(_ figure: Figure) -> String {
@@ -60,6 +80,8 @@ final class BenchNode: Sendable {
         let path = directory ?? Self.freshDirectory()
         var configuration = NodeConfiguration(dataDirectory: path, port: 0)
         configuration.settings.idleOverride = idle
+        configuration.settings.shards = Bench.setting("BENCH_SHARDS") ?? configuration.settings.shards
+        configuration.gateway.threads = Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threads
         var logger = Logger(label: "bench")
         logger.logLevel = .error
         node = try await Node.start(BenchRegistry(), configuration: configuration, logger: logger) { error in

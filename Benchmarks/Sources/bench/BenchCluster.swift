@@ -166,7 +166,7 @@ final class BenchCluster {
     }
 
     /// Ports that nobody uses now; held together, so that they differ.
-    private static func freePorts(_ count: Int) throws -> [Int] {
+    static func freePorts(_ count: Int) throws -> [Int] {
         var descriptors: [Int32] = []
         defer { for descriptor in descriptors { close(descriptor) } }
         return try (0..<count).map { _ in

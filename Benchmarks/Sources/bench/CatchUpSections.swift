@@ -42,13 +42,14 @@ extension Sections {
         let seconds = (ContinuousClock.now - began).inSeconds
         let used = try owner.figures().since(before)
         let rate = stream.megabytes / stream.seconds
-        let limit = min(100, disk)
+        let limit = min(losesDisk ? 250 : 100, disk)
         let name = losesDisk ? "with snapshots" : "from the log"
         var figures = [
             Figure(
                 name: "catch-up of \(bytes >> 20) MB \(name), while it flows", value: rate, unit: "MB/s",
                 limit: disk,
-                limitName: "written and synced to the disk, MB/s", target: ">= 100 or the disk",
+                limitName: "written and synced to the disk, MB/s",
+                target: ">= \(losesDisk ? 250 : 100) or the disk",
                 reached: rate >= limit),
             plain("  until every partition has its copies", seconds, "s"),
             plain("  sent", Double(used.meshBytes) / 1_000_000, "MB"),

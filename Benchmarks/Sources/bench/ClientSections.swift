@@ -34,7 +34,7 @@ extension Sections {
                 limitName: nil, target: ">= 30,000", reached: rate >= 30_000),
             Figure(
                 name: "one increment at a time, round trip p50", value: trip, unit: "us", limit: raw,
-                limitName: "raw SQLite commit p50", target: "<= 3x the commit", reached: trip <= 3 * raw),
+                limitName: "raw SQLite commit p50", target: "<= 1.7x the commit", reached: trip <= 1.7 * raw),
         ]
     }
 
@@ -70,6 +70,7 @@ extension Sections {
             if index > 500 { samples[steps]?.add(ContinuousClock.now - began) }
         }
         for (steps, sample) in samples { medians[steps] = sample.percentile(0.5) }
+        let turned = try await messageBesideAction(bench)
         try await bench.stop()
         let long = medians[500] ?? .nan
         let short = medians[0] ?? .nan
@@ -77,7 +78,7 @@ extension Sections {
             Figure(
                 name: "message to a run with 500 steps behind it, p50", value: long, unit: "us", limit: short,
                 limitName: "the same with none", target: "no slower (<= 1.1x)", reached: long <= 1.1 * short)
-        ]
+        ] + turned
     }
 }
 

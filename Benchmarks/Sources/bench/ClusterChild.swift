@@ -42,6 +42,8 @@ enum NodeOrder: Codable {
     case paced(prefix: String, count: Int, perSecond: Double)
     /// Fills so many actors with so many bytes each.
     case fill(prefix: String, count: Int, bytes: Int)
+    /// Changes so many actors, which repeat their requests over a failover.
+    case reach(count: Int)
     case figures
 }
 
@@ -102,6 +104,15 @@ enum ClusterChild {
                 ActorRequest(
                     target: try BenchNode.address(kind, prefix + String(index)),
                     operation: .getOrCreate(input: nil))
+            } at: {
+                node.requests
+            }
+            return "done"
+        case .reach(let count):
+            try await all(count, window: count) { index in
+                ActorRequest(
+                    target: try BenchNode.address("tally", "f\(index)"),
+                    operation: .action("increment", input: Payload("1")), identity: .key("\(UUID())"))
             } at: {
                 node.requests
             }

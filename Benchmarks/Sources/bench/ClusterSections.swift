@@ -25,7 +25,7 @@ extension Sections {
             Figure(
                 name: "replicated durable steps/s, 1,000 runs of 10", value: median, unit: "steps/s",
                 limit: 1_000_000 / raw * 256, limitName: "2 x 256 steps per raw 64 KiB commit",
-                target: ">= 25,000", reached: median >= 25_000),
+                target: ">= 110,000", reached: median >= 110_000),
             plain("  best of \(rounds) rounds", rates.max() ?? 0, "steps/s"),
             plain("  steps per fsync", steps / Double(max(1, used.journalCommits)), "steps"),
             Figure(

@@ -54,26 +54,26 @@ extension Sections {
         ]
     }
 
-    /// 100,000 runs that sleep for a year: the memory of their node, and its way back to serving.
+    /// A million runs that sleep for a year: the memory of their node, and its way back to serving.
     @Sendable static func hibernated() async throws -> [Figure] {
         let directory = BenchNode.freshDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        let count = 100_000
+        let count = 1_000_000
         let grown = try child("create", directory, count)
         let fresh = try child("serve", directory, count)
         return [
             Figure(
-                name: "node with 100,000 hibernated runs, after a restart", value: fresh.megabytes,
+                name: "1,000,000 hibernated runs, after a restart", value: fresh.megabytes,
                 unit: "MB",
-                limit: fresh.baseline, limitName: "the same node empty, MB", target: "<= 100 MB",
-                reached: fresh.megabytes <= 100),
+                limit: fresh.baseline, limitName: "the same node empty, MB", target: "<= 250 MB",
+                reached: fresh.megabytes <= 250),
             Figure(
                 name: "  in the process that created them all", value: grown.megabytes, unit: "MB",
                 limit: nil,
-                limitName: nil, target: "<= 100 MB", reached: grown.megabytes <= 100),
+                limitName: nil, target: "<= 250 MB", reached: grown.megabytes <= 250),
             Figure(
                 name: "  restart to serving", value: fresh.seconds, unit: "s", limit: nil, limitName: nil,
-                target: "<= 3 s", reached: fresh.seconds <= 3),
+                target: "<= 5 s", reached: fresh.seconds <= 5),
         ]
     }
 

@@ -84,6 +84,7 @@ struct Sleeper: DurableActor {
 struct Tally: DurableActor {
     struct State: DurableState { var count = 0 }
     struct Actions: Declarations {
+        let count = Query<Int> { $0.state.count }
         let increment = Action<Int, Int> { turn, amount in
             turn.state.count += amount
             return turn.state.count
@@ -91,7 +92,47 @@ struct Tally: DurableActor {
     }
 }
 
+/// Takes a message, changes its state, and answers.
+struct Adder: DurableActor {
+    struct State: DurableState { var count = 0 }
+    struct Queues: Declarations { let work = CompletableQueue<Int, Int>() }
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.loop("work") { loop in
+            let message = try await loop.next("take", from: \.work)
+            try await loop.turn("add") { $0.state.count += message.body }
+            try await message.complete(message.body)
+        }
+    }
+}
+
+/// A state of many small values, about 70 bytes of JSON each.
+struct Chat: DurableActor {
+    struct Line: Codable, Sendable {
+        var role: String
+        var text: String
+        var edits = 0
+    }
+    struct State: DurableState { var lines: [Line] = [] }
+    struct Actions: Declarations {
+        let fill = Action<Int, NoOutput> { turn, count in
+            turn.state.lines = (0..<count).map {
+                Line(role: "user", text: "this is line number \(10_000 + $0) of a chat")
+            }
+        }
+        let edit = Action<Int, NoOutput> { turn, line in turn.state.lines[line].edits += 1 }
+    }
+}
+
+/// Sleeps until a time, in microseconds since 1970.
+struct Alarm: DurableActor {
+    typealias Input = UInt64
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.sleep("until", until: Timestamp(rawValue: workflow.input ?? 0))
+    }
+}
+
 struct BenchRegistry: Registry {
     let tenSteps = TenSteps(), sequential = Sequential(), longHistory = LongHistory(), sleeper = Sleeper()
     let tally = Tally(), threeSteps = ThreeSteps(), blob = Blob(), notes = Notes()
+    let adder = Adder(), chat = Chat(), alarm = Alarm()
 }

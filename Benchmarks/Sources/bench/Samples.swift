@@ -12,6 +12,13 @@ final class Samples: Sendable {
         nanos.withLock { $0.append(seconds * 1_000_000_000 + attoseconds / 1_000_000_000) }
     }
 
+    /// Adds how long `body` takes.
+    func time<Value>(_ body: () async throws -> Value) async rethrows {
+        let began = ContinuousClock.now
+        _ = try await body()
+        add(.now - began)
+    }
+
     func reset() { nanos.withLock { $0 = [] } }
 
     /// In microseconds, in no order.
@@ -29,4 +36,8 @@ final class Samples: Sendable {
 
 extension Duration {
     var inSeconds: Double { Double(components.seconds) + Double(components.attoseconds) * 1e-18 }
+}
+
+extension [Double] {
+    var median: Double { sorted()[count / 2] }
 }

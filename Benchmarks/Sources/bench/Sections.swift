@@ -7,6 +7,8 @@ enum Sections {
     static let all: [(String, @Sendable () async throws -> [Figure])] = [
         ("sequential", sequential), ("parallel", parallel), ("hot", hotActor), ("wake", wake),
         ("replay", replay), ("database", database), ("messages", messages), ("hibernated", hibernated),
+        ("state", largeStates), ("keys", manyKeys), ("http", http), ("timers", timers),
+        ("failover", failover),
         ("mesh", MeshSections.all), ("cluster", cluster), ("catchup", catchUp),
     ]
 
@@ -26,7 +28,7 @@ enum Sections {
         return [
             Figure(
                 name: "sequential durable step, p50", value: step, unit: "us", limit: raw,
-                limitName: "raw SQLite commit p50", target: "<= 2x the commit", reached: step <= 2 * raw),
+                limitName: "raw SQLite commit p50", target: "<= 1.2x the commit", reached: step <= 1.2 * raw),
             Figure(
                 name: "sequential durable step, p99", value: high, unit: "us", limit: nil, limitName: nil,
                 target: "-", reached: true),
@@ -37,7 +39,7 @@ enum Sections {
         let bench = try await BenchNode()
         defer { bench.remove() }
         let runs = 1_000
-        let rounds = ProcessInfo.processInfo.environment["BENCH_ROUNDS"].flatMap { Int($0) } ?? 20
+        let rounds = Bench.setting("BENCH_ROUNDS") ?? 20
         // The first rounds make the partitions' files, which a node does once in its life.
         for round in 0..<3 { _ = try await timed(bench, "tenSteps", prefix: "w\(round)-", count: runs) }
         let before = ThreadTimes.now()
@@ -57,8 +59,8 @@ enum Sections {
             Figure(
                 name: "durable steps/s, 1,000 runs of 10 steps, median", value: median, unit: "steps/s",
                 limit: 1_000_000 / raw * 512, limitName: "512 steps per raw 64 KiB commit",
-                target: ">= 100,000",
-                reached: median >= 100_000),
+                target: ">= 200,000",
+                reached: median >= 200_000),
             Figure(
                 name: "  best of \(rounds) rounds", value: rates.max() ?? 0, unit: "steps/s", limit: nil,
                 limitName: nil, target: "-", reached: true),
@@ -76,9 +78,24 @@ enum Sections {
         return figures
     }
 
+    /// The work of `peers/dbos_steps.py`: prints the seconds that so many runs of so many steps take.
+    static func runAsPeer(_ arguments: [String]) async throws {
+        guard arguments.count == 3, let runs = Int(arguments[0]), let rounds = Int(arguments[2]) else {
+            throw BenchError("peer RUNS STEPS ROUNDS")
+        }
+        let bench = try await BenchNode()
+        defer { bench.remove() }
+        let input = Payload("{\"steps\":\(arguments[1])}")
+        for round in 0..<rounds {
+            print(try await timed(bench, "sequential", prefix: "p\(round)-", count: runs, input: input))
+        }
+        try await bench.stop()
+    }
+
     /// Seconds from the first request until the last run is recorded as completed.
     static func timed(
-        _ bench: BenchNode, _ kind: String, prefix: String, count: Int, counter: String = "runsEnded"
+        _ bench: BenchNode, _ kind: String, prefix: String, count: Int, counter: String = "runsEnded",
+        input: Payload? = nil
     ) async throws -> Double {
         let before = try await bench.figure(counter)
         let began = ContinuousClock.now
@@ -86,7 +103,7 @@ enum Sections {
         await withUnsafeContinuation { (continuation: UnsafeContinuation<Void, Never>) in
             for index in 0..<count {
                 guard let target = try? BenchNode.address(kind, prefix + String(index)) else { continue }
-                bench.node.host.submit(ActorRequest(target: target, operation: .getOrCreate(input: nil))) {
+                bench.node.host.submit(ActorRequest(target: target, operation: .getOrCreate(input: input))) {
                     _ in
                     if left.subtract(1, ordering: .relaxed).newValue == 0 { continuation.resume() }
                 }

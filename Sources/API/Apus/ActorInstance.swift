@@ -139,7 +139,8 @@ package struct DeadLetterUnfit: Error, CustomStringConvertible {
     }
 }
 
-struct KindDefinition<Definition: DurableActor>: ActorKindDefinition {
+/// A class, because each actor in memory refers to it.
+final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     typealias Performer =
         @Sendable (TypedInstance<Definition>, [UInt8], Timestamp, Timestamp?) throws -> (
             [UInt8], TurnEffects?
@@ -154,6 +155,7 @@ struct KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let definition: Definition
     let options: ActorOptions
     let migrations: [SQL]
+    let stateLayout = ValueLayout.of(Definition.State.self)
     let performers: [String: Performer]
     let asyncPerformers: [String: AsyncPerformer]
     private let validators: [String: Validator]
@@ -273,6 +275,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     private struct Live: Sendable {
         var state: Definition.State
         var encoded: [UInt8]
+        /// nil: `encoded` is what storage had, which may lack fields that the type has gained.
+        var collections: EncodedCollections?
         /// See `Turn.scheduleNumber`.
         var scheduleNumber: UInt64 = 0
     }
@@ -307,7 +311,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     package func restore(state: [UInt8]?) throws {
         guard let state else { return }
         let value = try PayloadCoding.decode(Definition.State.self, from: state)
-        live.withLock { ($0.state, $0.encoded) = (value, state) }
+        live.withLock { ($0.state, $0.encoded, $0.collections) = (value, state, nil) }
     }
 
     package func wake(now: Timestamp) throws -> TurnEffects {
@@ -362,19 +366,27 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         effects.schedules = turn.schedules
         effects.destroys = turn.destroys
         // The state of an actor that ends is kept nowhere, so it need not be fit for that.
-        if !turn.destroys, let encoded = try PayloadCoding.encode(turn.state, unless: before.encoded) {
-            guard WrittenDate.plainCount(of: encoded, ifOver: Self.stateBytesMax) <= Self.stateBytesMax else {
-                throw ActorError.stateTooLarge(limit: Self.stateBytesMax)
-            }
-            effects.state = encoded
-            let state = turn.state
-            live.withLock { ($0.state, $0.encoded) = (state, encoded) }
-        }
+        if !turn.destroys { effects.state = try keep(turn.state, after: before) }
         if turn.scheduleNumber != before.scheduleNumber {
             let number = turn.scheduleNumber
             live.withLock { $0.scheduleNumber = number }
         }
         return (result, effects)
+    }
+
+    /// - Returns: the encoded state, if it has changed.
+    private func keep(_ state: Definition.State, after before: Live) throws -> [UInt8]? {
+        if before.collections != nil, kind.stateLayout?.isSame(state, before.state) == true { return nil }
+        var collections: EncodedCollections? = before.collections ?? EncodedCollections()
+        let encoded = try PayloadCoding.encode(state, unless: before.encoded, &collections)
+        if let encoded, WrittenDate.plainCount(of: encoded, ifOver: Self.stateBytesMax) > Self.stateBytesMax {
+            throw ActorError.stateTooLarge(limit: Self.stateBytesMax)
+        }
+        live.withLock { live in
+            live.collections = collections
+            if let encoded { (live.state, live.encoded) = (state, encoded) }
+        }
+        return encoded
     }
 
     @concurrent package func run(_ driver: any RunDriver) async throws -> [UInt8] {

@@ -1,3 +1,4 @@
+import ByteCoding
 import ClientProtocol
 
 #if canImport(FoundationEssentials)
@@ -25,17 +26,32 @@ package enum PayloadCoding {
 
     /// - Throws: an `EncodingError` for a value that JSON cannot hold, such as NaN, and `message.too_deep`.
     package static func encode<Value: Encodable>(_ value: Value) throws -> [UInt8] {
-        let bytes = try encodeUnchecked(value)
-        try check(bytes, of: value)
-        return bytes
+        // The commonest results of steps take a shorter way; the bytes are the same. Types are compared
+        // first, because a cast that fails costs as much as encoding a number.
+        var memory: EncodedCollections?
+        return try plainly(value) ?? JSONOutput.encode(value, capacity: 64, &memory)
+            ?? encodeByFoundation(value)
     }
 
-    /// The same for a value that may be what it was: that need not be checked again.
+    /// The same for a value that may be what it was, or nearly.
+    /// - Parameter memory: what the last encoding has left for the next.
     /// - Returns: nil if the value is encoded as `before`.
-    package static func encode<Value: Encodable>(_ value: Value, unless before: [UInt8]) throws -> [UInt8]? {
+    package static func encode<Value: Encodable>(
+        _ value: Value, unless before: [UInt8], _ memory: inout EncodedCollections?
+    ) throws -> [UInt8]? {
+        let capacity = before.count + before.count / 16 + 16
+        let bytes =
+            try plainly(value) ?? JSONOutput.encode(value, capacity: capacity, &memory)
+            ?? encodeByFoundation(value, checkingUnless: before)
+        return ValueEdit.isEqual(bytes, before) ? nil : bytes
+    }
+
+    /// What `JSONOutput` gives up on, and what it is tested against.
+    package static func encodeByFoundation(
+        _ value: some Encodable, checkingUnless before: [UInt8] = []
+    ) throws -> [UInt8] {
         let bytes = try encodeUnchecked(value)
-        guard bytes != before else { return nil }
-        try check(bytes, of: value)
+        if bytes != before { try check(bytes, of: value) }
         return bytes
     }
 
@@ -54,9 +70,6 @@ package enum PayloadCoding {
     }
 
     private static func encodeUnchecked<Value: Encodable>(_ value: Value) throws -> [UInt8] {
-        // The commonest results of steps take a way that is ten times shorter; the bytes are the same. Types
-        // are compared first, because a cast that fails costs as much as encoding a number.
-        if let bytes = plainly(value) { return bytes }
         do {
             return try DateCoding.finish { Array(try encoder.encode(value)) }
         } catch EncodingError.invalidValue(

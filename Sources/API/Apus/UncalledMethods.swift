@@ -36,11 +36,13 @@ enum UncalledMethods {
         mangledName(of: type).map { !methods(of: $0, "\(method.count)\(method)").isEmpty } ?? false
     }
 
+    private static let isDebugBuild = _isDebugAssertConfiguration()
+
     private static func mangledName(of type: Any.Type) -> String? {
-        guard _isDebugAssertConfiguration(), let name = _mangledTypeName(type),
+        guard let name = _mangledTypeName(type),
             name.utf8.allSatisfy({ 0x20..<0x7F ~= $0 })
         else { return nil }
-        return name
+        return isDebugBuild ? name : nil
     }
 
     /// What follows the beginning of a method's name in the compiler's spelling.

@@ -223,7 +223,7 @@ private struct MemberControl: ControlPlane {
     func propose(_ commands: [Command]) async throws -> [Outcome] {
         try await member.control.propose(commands)
     }
-    func hearsMajority() async -> Bool { await member.control.hearsMajority() }
+    func timeWithoutMajority() async -> Duration? { await member.control.timeWithoutMajority() }
     func leader() async -> NodeID? { await member.control.leader() }
     func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? {
         await member.routes(after: version, within: limit)

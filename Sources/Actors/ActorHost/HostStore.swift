@@ -40,6 +40,10 @@ package protocol HostStore: AnyObject, Sendable {
     func items(
         from: [UInt8], through: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem]
+    /// Some of the requests that an actor remembers, from an identifier on.
+    func requests(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
+    ) throws(StoreError) -> [StoredItem]
     /// One item's body, from any thread.
     func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
@@ -101,6 +105,15 @@ extension HostStore {
                 visit(actor.address.kind.name, .message(item.body))
             }
         }
+    }
+
+    /// For stores in memory.
+    package func requests(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
+    ) throws(StoreError) -> [StoredItem] {
+        Array(
+            try items(from: from, through: [0xFF], of: actor, in: partition, space: .deduplication).prefix(
+                limit))
     }
 
     /// For stores in memory.

@@ -48,10 +48,23 @@ public struct DeduplicationCore: Sendable {
     private var sessions: [SessionID: Session] = [:]
     private var keys: [RequestIdentityID: (outcome: Outcome, time: UInt64)] = [:]
     private var nextSweep: UInt64 = 0
+    /// Storage may have keys from this identifier on that were not restored yet; nil: it has none.
+    public var unreadFrom: [UInt8]?
 
     public init() {}
 
-    public var isEmpty: Bool { sessions.isEmpty && keys.isEmpty }
+    public var isEmpty: Bool { sessions.isEmpty && keys.isEmpty && unreadFrom == nil }
+
+    /// The keys of messages stand from here on, behind the idempotency keys.
+    public static let firstMessageID: [UInt8] = [3]
+
+    /// Whether all sessions are restored: they stand before the keys.
+    public var hasSessions: Bool { unreadFrom.map { $0.first ?? 0 > 1 } ?? true }
+
+    /// Whether the stored item of a request must be restored before `check` can tell.
+    public func mayLack(_ identity: RequestIdentityID) -> Bool {
+        if case .key = identity { unreadFrom != nil && keys[identity] == nil } else { false }
+    }
 
     public func check(_ identity: RequestIdentityID) -> Verdict {
         switch identity {
@@ -95,8 +108,9 @@ public struct DeduplicationCore: Sendable {
     }
 
     /// Forgets keys and sessions that were silent for the retention time; looks at most once an hour.
-    private mutating func sweep(_ time: UInt64) -> [Change] {
-        guard time >= nextSweep else { return [] }
+    public mutating func sweep(_ time: UInt64) -> [Change] {
+        // A key that is forgotten before it is read would come back.
+        guard time >= nextSweep, unreadFrom == nil else { return [] }
         nextSweep = time + Self.retentionMicros / 24
         guard time > Self.retentionMicros else { return [] }
         let line = time - Self.retentionMicros
@@ -162,7 +176,8 @@ public struct DeduplicationCore: Sendable {
 
     private mutating func take(_ identity: RequestIdentityID, _ outcome: Outcome, _ time: UInt64) {
         switch identity {
-        case .key, .message: keys[identity] = (outcome, time)
+        // What was recorded meanwhile is newer.
+        case .key, .message: if keys[identity] == nil { keys[identity] = (outcome, time) }
         case .session(let id, let sequence): restore(id, time) { $0.outcomes[sequence] = outcome }
         }
     }

@@ -4,7 +4,7 @@ import Identifiers
 public struct AccessRequest: Hashable, Sendable {
     /// The kinds of use that an actor's `authorize` tells apart.
     public enum Operation: Hashable, Sendable {
-        /// Makes the actor, or makes sure that it exists.
+        /// Makes the actor, or makes sure that it exists. An action or a message makes it, too.
         case create
         /// Performs the action or query of that name.
         case action(String)

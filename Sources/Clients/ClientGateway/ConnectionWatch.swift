@@ -111,7 +111,11 @@ final class ActivityHandler: ChannelInboundHandler {
 
     func channelReadComplete(context: ChannelHandlerContext) {
         context.fireChannelReadComplete()
-        watch.note(activity(hasUnfinishedBytes))
+        let now = activity(hasUnfinishedBytes)
+        watch.note(now)
+        // NIO stops reading until a request is answered, which takes two system calls each time. One more
+        // read costs nothing for a client that waits; one that sends more is stopped after it.
+        if now == .answering, !hasUnfinishedBytes { context.read() }
     }
 
     func channelInactive(context: ChannelHandlerContext) {

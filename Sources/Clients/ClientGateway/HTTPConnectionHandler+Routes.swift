@@ -9,6 +9,7 @@ import SessionCore
 extension HTTPConnectionHandler {
     /// Why the client is not let in, whatever it asks for.
     func refusal(of exchange: HTTPExchange) -> ActorError? {
+        guard gateway.access.policy.operatorDigest != nil else { return nil }
         switch exchange.route {
         case .failure, .success(.health), .success(.page), .success(.connect), .success(.cluster(.admit)),
             .success(.cluster(.describe)):

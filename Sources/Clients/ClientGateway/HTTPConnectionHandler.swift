@@ -99,17 +99,13 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch (unwrapInboundIn(data), phase) {
         case (.head(let head), .idle): begin(head)
-        case (.body(let part), .receiving(var exchange)):
-            // Taken out of the phase, so that the body has one owner and grows in place.
-            phase = .closed
+        case (.body(let part), .receiving(let exchange)):
             guard exchange.body.readableBytes + part.readableBytes <= exchange.bodyBytesMax else {
-                phase = .receiving(exchange)
                 answer(HTTPAnswer(.tooLarge("the body", limit: exchange.bodyBytesMax)), closing: true)
                 return
             }
             let before = exchange.body.readableBytes
             exchange.body.writeImmutableBuffer(part)
-            phase = .receiving(exchange)
             // One that comes in chunks has not said how long it is.
             if before <= Self.bodyOfStrangers, before + part.readableBytes > Self.bodyOfStrangers,
                 let refusal = refusal(of: exchange)
@@ -151,6 +147,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         do throws(ActorError) {
             request = try exchange.actorRequest(address, verb)
         } catch { return answer(HTTPAnswer(error)) }
+        switch request.operation {
+        case .request, .awaitRun: exchange.waits = true
+        default: break
+        }
         let isAsked = gateway.access.askKind(
             of: address, about: .init(request.operation), exchange.pass,
             reply: inbox.verdictHandler(for: self) { self.submit(request, exchange, $0) })
@@ -172,21 +172,12 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             else { return answer(HTTPAnswer(error)) }
             return askDatabase(of: owner, exchange)
         }
-        if case .answering(var exchange) = phase {
-            exchange.token = token
-            switch request.operation {
-            case .request, .awaitRun: exchange.waits = true
-            default: break
-            }
-            phase = .answering(exchange)
-        }
+        exchange.token = token
     }
 
     private func askDatabase(of owner: ActorAddress, _ exchange: HTTPExchange) {
-        var next = exchange
-        next.asksDatabase = true
-        phase = .answering(next)
-        submit(next, owner, .database(.describe))
+        exchange.asksDatabase = true
+        submit(exchange, owner, .database(.describe))
     }
 
     /// - Parameter scope: what the client must be allowed, for all actors of a kind.
@@ -196,11 +187,11 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     ) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         guard case .answering(let exchange) = phase else { return }
-        Task { [inbox, service = gateway.service, access = gateway.access] in
+        Task { [inbox, service = gateway.service, access = gateway.access, pass = exchange.pass] in
             let result: Result<Payload, ActorError>
             do throws(ActorError) {
                 if !scope.isEmpty {
-                    try access.admit(exchange.pass, for: scope, kind: kind)
+                    try access.admit(pass, for: scope, kind: kind)
                 }
                 result = .success(try await body(service))
             } catch { result = .failure(error) }
@@ -263,7 +254,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         activity.watch.noteWrite(pending: true)
         context.write(wrapOutboundOut(.head(answer.head(for: exchange, keepAlive: keepAlive))), promise: nil)
         if exchange?.method != .HEAD, !answer.body.isEmpty { write(answer.body, context) }
-        context.flush()
+        // A short answer leaves with its end.
+        if !context.channel.isWritable { context.flush() }
         // The next pipelined request begins with the end of this answer. A client that does not read its
         // answers waits with it, or its requests would fill the memory with them.
         if context.channel.isWritable { finish() }
@@ -343,10 +335,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             try stream.subscribe(asked)
         } catch {
             guard error.group == "event", let other else { return answer(HTTPAnswer(error)) }
-            var next = exchange
-            next.refusal = error
-            phase = .answering(next)
-            return submit(next, other, .describe)
+            exchange.refusal = error
+            return submit(exchange, other, .describe)
         }
         phase = .streaming(
             stream, keepAlive: exchange.keepAlive && !exchange.isHTTP10 && exchange.method != .HEAD)
@@ -427,11 +417,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             }
             // A client that has said all may still read its answer, but nobody stays for a reply that may
             // take days.
-            guard case .answering(var exchange) = phase, !exchange.waits else {
+            guard case .answering(let exchange) = phase, !exchange.waits else {
                 return context.close(promise: nil)
             }
             exchange.keepAlive = false
-            phase = .answering(exchange)
         default: context.fireUserInboundEventTriggered(event)
         }
     }

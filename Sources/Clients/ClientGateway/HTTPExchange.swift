@@ -2,9 +2,11 @@ import ClientProtocol
 import Identifiers
 import NIOCore
 import NIOHTTP1
+import Synchronization
+import TimeAndChance
 
-/// One HTTP request on its way through a connection.
-struct HTTPExchange {
+/// One HTTP request on its way through a connection. A class, because each phase passes all of it on.
+final class HTTPExchange {
     /// What an operator or a new node says is short.
     static let clusterBodyBytesMax = 64 << 10
 
@@ -82,7 +84,7 @@ struct HTTPExchange {
             let words = header.split(separator: " ")
             return words.count == 2 && words[0].lowercased() == "bearer" ? String(words[1]) : ""
         }
-        guard let query = head.uri.firstIndex(of: "?") else { return nil }
+        guard let query = head.uri.utf8.firstIndex(of: UInt8(ascii: "?")) else { return nil }
         return head.uri[query...].dropFirst().split(separator: "&").first { $0.hasPrefix("access_token=") }
             .flatMap { HTTPRoute.percentDecoded($0.dropFirst(13)) }
     }
@@ -95,9 +97,18 @@ struct HTTPExchange {
         {
             return given
         }
-        let digits = String(UInt64.random(in: .min ... .max), radix: 16)
-        return String(repeating: "0", count: 16 - digits.count) + digits
+        let number = chance.withLock { $0.next() }
+        return String(unsafeUninitializedCapacity: 16) { text in
+            for place in 0..<16 {
+                let digit = UInt8(number >> (4 * place) & 15)
+                text[place] = digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10
+            }
+            return 16
+        }
     }
+
+    /// Request ids need only differ; the system's generator costs a system call.
+    private static let chance = Mutex(SplitMix64(seed: .random(in: .min ... .max)))
 
     /// The body as people send it: in any of Unicode's encodings, but not as the parts of a form.
     private func text() throws(ActorError) -> [UInt8] {
@@ -297,6 +308,7 @@ struct HTTPAnswer {
 
     func head(for exchange: HTTPExchange?, keepAlive: Bool) -> HTTPResponseHead {
         var head = HTTPResponseHead(version: .http1_1, status: status)
+        head.headers.reserveCapacity(4)
         if let exchange { Self.add(exchange, to: &head.headers) }
         head.headers.add(name: "content-type", value: type)
         for (name, value) in headers { head.headers.add(name: name, value: value) }

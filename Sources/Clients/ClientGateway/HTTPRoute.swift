@@ -48,11 +48,14 @@ package enum HTTPRoute: Hashable {
 
     /// - Parameter method: as in the request line.
     package init(method: String, uri: String) throws(Refusal) {
-        let parts = uri.split(separator: "?", maxSplits: 1, omittingEmptySubsequences: false)
+        let parts = uri.utf8.split(
+            separator: UInt8(ascii: "?"), maxSplits: 1, omittingEmptySubsequences: false
+        ).map(Substring.init)
         let path = parts[0]
         guard path.first == "/" else { throw Refusal(error: .badRequest("the path must begin with /")) }
         let segments = Self.segments(of: path, method)
-        switch (segments[0], segments.count) {
+        // Substrings are compared by characters, strings by bytes.
+        switch (String(segments[0]), segments.count) {
         case ("healthz", 1): self = try Self.readOnly(.health, method)
         case ("status", 1): self = try Self.readOnly(.status, method)
         case ("metrics", 1): self = try Self.readOnly(.metrics, method)
@@ -91,8 +94,10 @@ package enum HTTPRoute: Hashable {
 
     /// The parts of a path. A slash at its end says nothing, except in a key, whose parts may be empty.
     private static func segments(of path: Substring, _ method: String) -> [Substring] {
-        var segments = path.dropFirst().split(separator: "/", omittingEmptySubsequences: false)
-        guard segments.count > 1, segments.last == "" else { return segments }
+        var segments = path.utf8.dropFirst().split(
+            separator: UInt8(ascii: "/"), omittingEmptySubsequences: false
+        ).map(Substring.init)
+        guard segments.count > 1, segments.last?.isEmpty == true else { return segments }
         let isOfKey = segments[0] == "actors" && segments.count > 2
         let hasName =
             method == "POST" && segments.count >= 6
@@ -231,7 +236,7 @@ package enum HTTPRoute: Hashable {
 
     private static func asksForEvents(_ segments: [Substring], _ method: String) -> Bool {
         // The last part says what is asked for, if it can.
-        segments[segments.endIndex - 2] == "events" && ["GET", "HEAD"].contains(method)
+        (method == "GET" || method == "HEAD") && segments[segments.endIndex - 2] == "events"
             && !["history", "database", ""].contains(segments[segments.endIndex - 1])
     }
 

@@ -51,11 +51,17 @@ extension ControlDriver {
 
     // MARK: The leader's decisions
 
+    private var evidence: [NodeID: Evidence] {
+        var evidence = server.evidence()
+        for node in refusing.subtracting(links) { evidence[node]?.refusesConnections = true }
+        return evidence
+    }
+
     func decide() {
         guard let map = server.state.map else { return }
         let decisions = controller?.tick(
             map, group: server.group, isLeader: server.isLeader && client.life != nil,
-            evidence: server.isLeader ? server.evidence() : [:], unfit: server.isLeader ? server.unfit : [])
+            evidence: server.isLeader ? evidence : [:], unfit: server.isLeader ? server.unfit : [])
         for decision in decisions ?? [] {
             setup.logger.info("the control plane's leader decides: \(decision)")
             switch decision {

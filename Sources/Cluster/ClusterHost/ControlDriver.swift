@@ -76,6 +76,8 @@ public actor ControlDriver: ControlPlane {
     weak var gossip: GossipDriver?
     /// Nodes that can be reached now, and since which tick others cannot.
     var links: Set<NodeID> = []
+    /// Nodes that have refused the last connection to their advertised address.
+    private(set) var refusing: Set<NodeID> = []
     private var timer: MeshTimer?
     private(set) var hasEnded = false
     /// The process is about to end: being declared down is what it asks for.
@@ -108,7 +110,7 @@ public actor ControlDriver: ControlPlane {
 
     public func currentMap() -> ClusterMap? { client.map }
 
-    public func hearsMajority() -> Bool { !client.isCutOff }
+    public func timeWithoutMajority() -> Duration? { client.isCutOff ? Self.tick * client.silentTicks : nil }
 
     /// Lets what the gossip suspects count in this node's heartbeats, and tells it how this node is.
     func connect(to gossip: GossipDriver) { self.gossip = gossip }
@@ -233,6 +235,12 @@ public actor ControlDriver: ControlPlane {
     /// There is a connection to a node for the control plane's frames.
     func connected(_ node: NodeID) {
         links.insert(node)
+        refusing.remove(node)
+    }
+
+    func dialFailed(_ node: NodeID, at address: MeshAddress, _ reason: CloseReason) {
+        guard addresses[node].flatMap({ MeshAddress($0) }) == address else { return }
+        if reason.isConnectionRefused { refusing.insert(node) } else { refusing.remove(node) }
     }
 
     /// The connection to a node for the control plane's frames is gone.

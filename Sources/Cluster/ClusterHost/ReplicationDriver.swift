@@ -105,6 +105,11 @@ public final class ReplicationDriver: HostStore {
     ) throws(StoreError) {
         try base.survey(partition, visit)
     }
+    package func requests(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
+    ) throws(StoreError) -> [StoredItem] {
+        try base.requests(from: from, limit: limit, of: actor, in: partition)
+    }
     package func heads(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {

@@ -98,6 +98,7 @@ final class Switchboard: Sendable {
             lines.exchange.assumeIsolated { $0.disconnected(peer.node) }
             lines.carrier.assumeIsolated { $0.disconnected(peer.node) }
         case .dialFailed(let node, let address, let lane, let reason, _):
+            if let node { lines.control.assumeIsolated { $0.dialFailed(node, at: address, reason) } }
             let name = node.map { "node \($0.rawValue)" } ?? "somebody"
             // What only a person can change is told aloud; it is tried again seldom.
             logger.log(

@@ -166,10 +166,11 @@ public final class ClusterAdministrator: ClusterAdministration {
         document.leader = await control.leader()?.rawValue
         document.describe(map)
         document.message = map.onlyVoterWarning(at: now)
-        if await !control.hearsMajority() {
+        if let time = await control.timeWithoutMajority() {
             document.isOutdated = true
             document.message =
-                "this node hears no majority of the voters: what it tells of the cluster is what it knew last"
+                "this node hears no majority of the voters, and last did \(time.components.seconds) s ago: "
+                + "what it tells of the cluster is what it knew then"
         }
         return document
     }

@@ -13,8 +13,8 @@ public protocol ControlPlane: Sendable {
     /// - Throws: if it is not known whether they were applied; each may be proposed again.
     func propose(_ commands: [Command]) async throws -> [Outcome]
 
-    /// Whether what the node has of the map is from now.
-    func hearsMajority() async -> Bool
+    /// For how long no majority of the voters was heard; nil while that is nothing to tell.
+    func timeWithoutMajority() async -> Duration?
 
     /// The leader, as far as this node knows.
     func leader() async -> NodeID?

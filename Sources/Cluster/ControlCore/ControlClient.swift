@@ -97,7 +97,7 @@ public struct ControlClient: Sendable {
     package var silences: [Heartbeat.Silence] = []
     var ticks: UInt64 = 0
     /// Since a voter has answered that leads, or hears who does.
-    private var silentTicks = 0
+    public private(set) var silentTicks = 0
     private var isUrgent = false
     /// Partitions that this process is about to hand over.
     var handovers: [PartitionID: HandoverProgress] = [:]

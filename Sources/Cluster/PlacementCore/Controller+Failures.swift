@@ -6,6 +6,8 @@ extension Controller {
     public struct FailureSettings: Hashable, Sendable {
         /// Fast: so long silent at most voters, out of reach for enough nodes, and for the leader itself.
         public var unreachableTicks: UInt64 = 40
+        /// The same for a node that refuses connections: a slow or paused process does not do that.
+        public var refusingTicks: UInt64 = 10
         /// Slow: so long silent at most voters.
         public var silentTicks: UInt64 = 120
         /// So long may a process take from its registration until it says that it has written its incarnation
@@ -63,8 +65,9 @@ extension Controller {
         _ found: Evidence, voters: Int, up: Int, _ failures: FailureSettings
     ) -> DownEvidence? {
         let reporters = min(failures.reportersMin, (up + 1) / 2)
+        let ticks = found.refusesConnections ? failures.refusingTicks : failures.unreachableTicks
         if found.reporters.contains(me.node), found.reporters.count >= reporters,
-            found.isSilent(for: failures.unreachableTicks, atMostOf: voters)
+            found.isSilent(for: ticks, atMostOf: voters)
         {
             return .unreachable
         }

@@ -8,6 +8,8 @@ public struct Evidence: Hashable, Sendable {
     public var reporters: [NodeID]
     /// For how many ticks it has been silent at each voter that waits for it, the longest first.
     public var silentTicks: [UInt64]
+    /// Its machine has answered the leader that nothing listens on its port.
+    public var refusesConnections = false
 
     public init(incarnation: Incarnation, reporters: [NodeID] = [], silentTicks: [UInt64] = []) {
         self.incarnation = incarnation

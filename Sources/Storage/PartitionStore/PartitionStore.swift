@@ -193,6 +193,15 @@ public final class PartitionStore: Sendable {
         } ?? []
     }
 
+    /// Some of the requests that an actor remembers, from an identifier on.
+    public func requests(
+        from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
+    ) throws(StoreError) -> [StoredItem] {
+        try read(partition) { (file) throws(StoreError) in
+            try file.items(from: from, through: [0xFF], of: actor, space: .deduplication, limit: limit)
+        } ?? []
+    }
+
     /// The body of one item; nil if it is not there.
     public func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace

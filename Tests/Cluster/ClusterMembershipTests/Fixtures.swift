@@ -73,7 +73,7 @@ final class FakeControlPlane: ControlPlane {
     }
 
     func currentMap() async -> ClusterMap? { state.withLock { $0.isSilent ? nil : $0.cluster.map } }
-    func hearsMajority() async -> Bool { state.withLock { !$0.isSilent } }
+    func timeWithoutMajority() async -> Duration? { state.withLock { $0.isSilent ? .seconds(12) : nil } }
 
     func leader() async -> NodeID? { NodeID(rawValue: 1) }
 

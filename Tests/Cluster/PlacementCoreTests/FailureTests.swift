@@ -45,6 +45,19 @@ struct FailureTests {
         return (down, spared)
     }
 
+    @Test("A node that refuses connections is down after half a second, with the same witnesses")
+    mutating func refusing() {
+        let cases: [([UInt64], [UInt64], Bool)] = [
+            ([1, 2], [10, 9], false), ([1], [10, 10], false), ([1, 2], [10, 10], true),
+        ]
+        for (reporters, silent, isDown) in cases {
+            var found = evidence(3, reporters: reporters, silent: silent)
+            #expect(decide(found).down.isEmpty)
+            found[NodeID(rawValue: 3)]?.refusesConnections = true
+            #expect(decide(found).down == (isDown ? [3: .unreachable] : [:]))
+        }
+    }
+
     @Test("Fast: silent for two seconds at most voters, and out of reach for two, the leader one of them")
     mutating func fast() {
         #expect(decide(evidence(3, reporters: [1, 2], silent: [40, 39])).down.isEmpty)

@@ -25,6 +25,7 @@ private struct Ledger: DurableActor {
                 turn.state.notes.append(String(repeating: "n", count: 3_000))
                 _ = try turn.db.execute("INSERT INTO entry VALUES(randomblob(\(entry.body)))")
             }
+            if entry.body == 0 { _ = try await loop.next("hold", from: \.unread) }
             try await entry.complete(name)
         }
     }
@@ -130,6 +131,36 @@ final class ActorRestoreTests {
         #expect(await refusal(.restore(piece: pieces[1], source: "b")) == "not_restorable")
         _ = try await restore.apply(image, from: "then")
         #expect(try await notes() == 1)
+        try await node.stop()
+    }
+
+    @Test("W31: a later message that was taken and not completed is delivered again")
+    func takenMessage() async throws {
+        let name = try await enter()
+        let image = try await backUp()
+        try await ask(.request(queue: "entries", body: Payload("0"), timeoutMillis: 0), key: "held")
+        while try await notes() != 2 { await Task.yield() }
+        _ = try await restore.apply(image, from: "then")
+        try await ask(.send(queue: "unread", body: Payload("1")))
+        let again = ActorRequest.Operation.request(
+            queue: "entries", body: Payload("0"), timeoutMillis: 20_000)
+        #expect(try await ask(again, key: "held") == name)
+        #expect(try await notes() == 2)
+        try await node.stop()
+    }
+
+    @Test func anUndoThatWasCutOffIsRepeatedWithTheSameImage() async throws {
+        try await enter()
+        let image = try await backUp()
+        try await enter()
+        _ = try await restore.apply(image, from: "then")
+        var broken = try await restore.replacedImage()
+        broken.items.append(.init(.history, id: [], body: []))
+        await #expect(throws: OperatorFailure.self) {
+            try await self.restore.apply(broken, from: "before", isUndo: true)
+        }
+        _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
+        #expect(try await notes() == 2)
         try await node.stop()
     }
 

@@ -80,10 +80,8 @@ extension LiveActor: RunDriver {
                 extra += completion.operations
                 answer = completion.tell
             }
-            record(turn, also: extra) {
-                answer?()
-                resume(.success(.fresh(value.value)))
-            }
+            record(turn, also: extra) { answer?() }
+            afterRecord { resume(.success(.fresh(value.value))) }
         } catch let error as ActorError where error.isOfState {
             // To fail would lose what waits in the queues, and undo what was done; other code can go on.
             stall(error.message)
@@ -94,6 +92,19 @@ extension LiveActor: RunDriver {
                 resume(.failure(turnFailure(failure, node)))
             }
         }
+    }
+
+    /// A message that finds the run waiting lets so many `next` and `turn` share its commit. More would let
+    /// a loop of turns run away from the disk.
+    static let leadMax = 4
+
+    /// Lets the code go on after a record that changes nothing outside. Steps, replies, events and messages
+    /// wait for the commit by themselves (R17).
+    private func afterRecord(_ then: @escaping () -> Void) {
+        // Branches go on in the order of their records, which decides a race (W42).
+        guard code.lead > 0, code.forks.isEmpty, phase == .awake else { return whenCommitted(then) }
+        code.lead -= 1
+        then()
     }
 
     private func turnFailure(_ failure: FailureRecord, _ node: WorkflowCore.Node) -> StepFailure {
@@ -170,9 +181,8 @@ extension LiveActor: RunDriver {
             record(
                 [entry(.next(deadline: deadline, taken: messages), at: node)]
                     + gone.map { .delete(.message, id: TurnOperation.itemID($0.number)) }
-            ) {
-                resume(.success((node, messages)))
-            }
+            ) {}
+            afterRecord { resume(.success((node, messages))) }
         }
         expireMessages(in: request.queues)
         let messages = mailbox.take(from: request.queues, upTo: request.limit, at: now.rawValue)

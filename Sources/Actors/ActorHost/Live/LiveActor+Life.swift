@@ -94,7 +94,7 @@ extension LiveActor {
     /// Whether nothing happens but waiting.
     var isQuiet: Bool {
         phase == .awake && turn == nil && actions.isEmpty && waiters.isEmpty && (isRunEnded || run.isWaiting)
-            && log.isCommitted
+            && log.isCommitted && !readsRequests
     }
 
     /// Whether something runs that a change of owner would cut off.

@@ -19,13 +19,7 @@ struct ReplyWaiter {
 extension LiveActor {
     func perform(_ request: ShardRequest) {
         touch()
-        if let identity = request.request.identityInActor {
-            switch deduplication.check(identity) {
-            case .new: break
-            case .known(let outcome): return repeatReply(outcome, request)
-            case .expired: return request.reply(.failure(.sessionExpired))
-            }
-        }
+        if answerIfKnown(request) { return }
         if let refusal, request.request.operation.needsCode { return refuseParked(request, refusal) }
         switch request.request.operation {
         case .action(let name, let input):
@@ -85,15 +79,15 @@ extension LiveActor {
     }
 
     /// Whether that request created this actor (A13).
-    func wasCreated(by identity: RequestIdentity?) -> Bool {
+    func wasCreated(by identity: RequestIdentity?) throws(ActorError) -> Bool {
         guard let identity else { return false }
-        return deduplication.check(identity.identityInActor) == .known(.reply(ReplyRecord.creation))
+        return try recall(identity.identityInActor) == .known(.reply(ReplyRecord.creation))
     }
 
     /// Whether that request was one of an earlier actor of this key.
-    func outlives(_ identity: RequestIdentity?) -> Bool {
+    func outlives(_ identity: RequestIdentity?) throws(ActorError) -> Bool {
         guard let identity else { return false }
-        return deduplication.check(identity.identityInActor) == .known(.destroyed)
+        return try recall(identity.identityInActor) == .known(.destroyed)
     }
 
     // MARK: Actions
@@ -218,8 +212,12 @@ extension LiveActor {
         }
         _ = mailbox.take(from: [message.queue], upTo: 1, at: now.rawValue)
         commit.add(memory)
+        code.lead = Self.leadMax
         give([message], to: waiting.key)
-        whenCommitted(then)
+        whenCommitted { [self] in
+            code.lead = 0
+            then()
+        }
     }
 
     /// Drops what has waited longer than its queue's declaration allows, and tells waiting senders.

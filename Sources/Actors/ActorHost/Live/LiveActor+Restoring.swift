@@ -74,12 +74,13 @@ extension LiveActor {
     }
 
     /// Takes the row of an image, and deletes the items that the image replaces. Messages that came later
-    /// and still wait stay: their senders were told that they are durable.
+    /// and are not completed stay: their senders were told that they are durable.
     private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
         var restored = try head.runRecord(at: createdAt)
         let origin = restored.life.origin ?? head.id.rawValue
         restored.life.origin = origin == id.rawValue ? nil : origin
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
+        let returned = run.record.status.hasEnded ? [] : takeBack(from: scopesUnderWay)
         run.record = restored
         let deletions = ActorImage.spaces.map { space -> TurnOperation in
             let last =
@@ -88,7 +89,7 @@ extension LiveActor {
                 : [UInt8](repeating: 0xFF, count: 32)
             return .deleteRange(space, from: [], through: last)
         }
-        return deletions + [.set(.state, head.state), .set(.input, head.input)]
+        return returned + deletions + [.set(.state, head.state), .set(.input, head.input)]
     }
 }
 
@@ -123,9 +124,9 @@ extension ActorImage.Item {
         case .message: fits = try id == TurnOperation.itemID(QueuedMessage.decode(body).number)
         case .page where id == PageItems.countID: fits = try PageItems.count(body) < .max
         case .page: fits = try TurnOperation.itemNumber(id) < UInt32.max && body.count == PageDelta.pageBytes
-        case .event:
-            var events = RetainedEvents()
-            return try events.restore(id: id, value: body)
+        case .actionTurn:
+            _ = try ActionTurn.decode(body)
+            return
         default:
             var schedules = ScheduleBook()
             return try schedules.restore(id: id, value: body)

@@ -11,13 +11,7 @@ extension LiveActor {
     func steer(_ steering: Steering, _ request: ShardRequest) {
         touch()
         defer { if isHeld, phase == .awake { leaveHeld() } }
-        if let identity = request.request.identityInActor {
-            switch deduplication.check(identity) {
-            case .new: break
-            case .known(let outcome): return repeatReply(outcome, request)
-            case .expired: return request.reply(.failure(.sessionExpired))
-            }
-        }
+        if answerIfKnown(request) { return }
         do {
             switch steering.command {
             case .park: park(steering, request)

@@ -84,6 +84,8 @@ final class LiveActor: @unchecked Sendable {
     private(set) var runName: [UInt8] = []
     var mailbox = MailboxCore()
     var deduplication = DeduplicationCore()
+    /// The next page of `deduplication` is about to be read.
+    var readsRequests = false
     var retainedEvents = RetainedEvents()
     var schedules = ScheduleBook()
     /// nil: not read from storage yet.
@@ -181,10 +183,7 @@ final class LiveActor: @unchecked Sendable {
         for item in try shard.store.items(of: id, in: partition, space: .message) {
             mailbox.restore(try QueuedMessage.decode(item.body))
         }
-        let memories = try shard.store.items(of: id, in: partition, space: .deduplication)
-        for item in memories where shard.settings.rules.contains(.rememberedRequests) {
-            try deduplication.restore(id: item.id, value: item.body)
-        }
+        if shard.settings.rules.contains(.rememberedRequests) { try loadRequests() }
         schedules = try shard.store.schedules(of: id, in: partition)
         if !retention.isEmpty {
             for item in try shard.store.items(of: id, in: partition, space: .event) {

@@ -4,6 +4,8 @@ import WorkflowCore
 /// The code of a run in this life of its actor: its tasks, and who in it waits for what. What that means is
 /// for `RunCore` to say.
 struct RunCode {
+    /// How many more operations return before their records are committed (W4).
+    var lead = 0
     var task: Task<Void, Never>?
     /// Branches of joins and races.
     var branches: [RunCore.Ticket: BranchTask] = [:]

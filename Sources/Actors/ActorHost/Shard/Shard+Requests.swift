@@ -105,10 +105,10 @@ extension Shard {
         switch try find(address, in: request.partition) {
         case .actor(let found):
             if found.phase == .departing { return found.park(request) }
-            if found.outlives(request.request.identity) {
+            if try found.outlives(request.request.identity) {
                 return request.reply(.failure(.destroyed(address)))
             }
-            let isMaker = found.wasCreated(by: request.request.identity)
+            let isMaker = try found.wasCreated(by: request.request.identity)
             let reply: Result<ActorReply, ActorError> =
                 mustBeNew && !isMaker
                 ? .failure(ActorError("duplicate_key", "the actor \(address) exists already", group: "actor"))

@@ -157,6 +157,9 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         leave(entry)
     }
 
+    /// Runs work on the thread after it has handed on what this round has gathered.
+    func postToNextRound(_ body: @escaping @Sendable () -> Void) { post(.call(body)) }
+
     /// Runs work on the thread as soon as it has ended what it does now, while the processor still has the
     /// data of that at hand. To be called there.
     func performNext(_ body: @escaping @Sendable () -> Void) { local.prepend(.call(body)) }
@@ -317,11 +320,11 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Does what has arrived, and hands on what comes of it.
     private func round() -> Round {
         guard let duties else { return .stopped }
-        let (arrived, isStopped) = inbox.withLock { inbox in
+        let (hasArrived, isStopped) = inbox.withLock { inbox in
             defer { inbox.work.removeAll(keepingCapacity: true) }
-            return (inbox.work, inbox.isStopped)
+            local.append(contentsOf: inbox.work)
+            return (!inbox.work.isEmpty, inbox.isStopped)
         }
-        local.append(contentsOf: arrived)
         duties.begin()
         var done = 0
         while done < Self.roundMax, let work = nextWork() {
@@ -330,7 +333,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         }
         let wait = duties.deadline()
         duties.flush()
-        if !local.isEmpty || !arrived.isEmpty { return .busy }
+        if !local.isEmpty || hasArrived { return .busy }
         return isStopped ? .stopped : .idle(wait: wait)
     }
 

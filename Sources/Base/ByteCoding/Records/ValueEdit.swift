@@ -28,6 +28,14 @@ public struct ValueEdit: Hashable, Sendable {
         bytes = writer.bytes
     }
 
+    /// Compares a word at a time, where `==` of arrays takes a byte.
+    public static func isEqual(_ one: [UInt8], _ other: [UInt8]) -> Bool {
+        guard one.count == other.count else { return false }
+        return one.withUnsafeBytes { one in
+            other.withUnsafeBytes { equalCount(one, 0, $0, 0, limit: one.count) == one.count }
+        }
+    }
+
     /// Takes up what was stored; `applied` finds out if it is damaged.
     public init(stored bytes: [UInt8]) { self.bytes = bytes }
 
@@ -90,6 +98,7 @@ extension ValueEdit {
         let start = equalCount(old, 0, new, 0, limit: min(old.count, new.count))
         var end = 0
         let endMax = min(old.count, new.count) - start
+        while end + 8 <= endMax, word(old, old.count - 8 - end) == word(new, new.count - 8 - end) { end += 8 }
         while end < endMax, old[old.count - 1 - end] == new[new.count - 1 - end] { end += 1 }
         var matches: [Match] = []
         if start > 0 { matches.append(Match(old: 0, new: 0, count: start)) }

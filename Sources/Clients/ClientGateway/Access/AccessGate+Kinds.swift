@@ -19,8 +19,8 @@ extension AccessGate {
         reply: @autoclosure () -> @Sendable (KindVerdict) -> Void
     ) -> Bool {
         guard let authorizer = policy.authorizers[actor.kind.name], let operation,
-            let caller = try? caller(pass), !caller.isAboveKinds,
-            caller.may(operation == .read ? .read : .call, at: actor)
+            let caller = try? caller(pass), case let scope = operation == .read ? AccessScopes.read : .call,
+            !caller.isAboveKinds(for: scope), caller.may(scope, at: actor)
         else { return false }
         let reply = reply()
         authorizer(caller, AccessRequest(key: actor.key, operation: operation)) {
@@ -30,8 +30,8 @@ extension AccessGate {
     }
 
     /// Whether the kind of the actor decides about that caller.
-    func kindDecides(about caller: Caller, at actor: ActorAddress) -> Bool {
-        policy.authorizers[actor.kind.name] != nil && !caller.isAboveKinds
+    func kindDecides(about caller: Caller, for scope: AccessScopes, at actor: ActorAddress) -> Bool {
+        policy.authorizers[actor.kind.name] != nil && !caller.isAboveKinds(for: scope)
     }
 
     /// A list shows states, and no kind is asked about each of them.
@@ -41,8 +41,10 @@ extension AccessGate {
 }
 
 extension Caller {
-    /// A bug in `authorize` must not lock operators out.
-    fileprivate var isAboveKinds: Bool { name != nil && scopes.contains(.operate) }
+    /// A bug in `authorize` must not lock operators out. Without tokens, their calls count as anybody's.
+    fileprivate func isAboveKinds(for scope: AccessScopes) -> Bool {
+        scopes.contains(.operate) && (name != nil || scope != .call)
+    }
 }
 
 extension AccessRequest.Operation {

@@ -43,7 +43,7 @@ final class AccessGate: Sendable {
         guard caller.may(scope, at: actor, kind: kind) else {
             throw policy.operatorDigest == nil ? .strangersOperate : .outOfScope(scope, caller)
         }
-        if let actor, scope != .operate, kindDecides(about: caller, at: actor) {
+        if let actor, kindDecides(about: caller, for: scope, at: actor) {
             switch verdict {
             case .allowed: break
             case .refused(let error): throw error

@@ -4,7 +4,7 @@ import Identifiers
 import Logging
 
 /// What the connections of a gateway share.
-struct GatewayContext: Sendable {
+final class GatewayContext: Sendable {
     let service: any ActorService
     let cluster: any ClusterAdministration
     let configuration: GatewayConfiguration
@@ -35,7 +35,7 @@ struct GatewayContext: Sendable {
             let caller = try access.admit(pass, for: scope, at: request.target, verdict: verdict)
             let mayLook =
                 caller.may(.read, at: request.target)
-                && !access.kindDecides(about: caller, at: request.target)
+                && !access.kindDecides(about: caller, for: .read, at: request.target)
             return service.submit(request, reply: mayLook ? reply : Self.hiding(reply))
         }
         var entry = AuditTrail.Entry(

@@ -87,13 +87,13 @@ package final class TCPSocket {
         // Its callback will not come.
         Unmanaged.passUnretained(self).release()
         request.deallocate()
-        fail("the connection failed: \(UVError(code))")
+        fail(UVError(code).failedConnection)
     }
 
     private func dialled(_ status: CInt) {
         guard !isClosing else { return }
         guard status == 0 else {
-            return fail("the connection failed: \(UVError(status))")
+            return fail(UVError(status).failedConnection)
         }
         name = nil
         owner?.socketConnected()

@@ -4,7 +4,7 @@ import Identifiers
 /// One actor as the tables of its partition had it, or a piece of that.
 ///
 /// It leaves out the memory of answered requests: a client that repeats one gets its answer, whatever became
-/// of the actor since (A13).
+/// of the actor since (A13). It leaves out retained events, whose positions clients keep (A40).
 package struct ActorImage: Hashable, Sendable {
     /// The actor's row.
     package struct Head: Hashable, Sendable {
@@ -28,7 +28,7 @@ package struct ActorImage: Hashable, Sendable {
     }
 
     /// Messages stand last because a parked actor still gets some: the places of all other items stay.
-    package static let spaces: [ItemSpace] = [.page, .history, .event, .schedule, .message]
+    package static let spaces: [ItemSpace] = [.page, .history, .actionTurn, .schedule, .message]
     private static let version: UInt8 = 1
     private static let pieceBytes = 1 << 20
 

@@ -62,20 +62,22 @@ extension StateFile {
     }
 
     /// Items whose identifiers lie between the two, both included.
+    /// - Parameter limit: not for pages, whose identifiers count them.
     func items(
-        from: [UInt8], through: [UInt8], of actor: ActorID, space: ItemSpace
+        from: [UInt8], through: [UInt8], of actor: ActorID, space: ItemSpace, limit: Int = .max
     ) throws(StoreError) -> [StoredItem] {
         try attempt { () throws(SQLiteError) in
             guard space != .page else { return try pageItems(from: from, through: through, of: actor) }
             let rows = try connection.statement(
                 """
                 SELECT id, body FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 AND id <= ?4 \
-                ORDER BY id
+                ORDER BY id LIMIT ?5
                 """)
             try rows.bind(Int64(bitPattern: actor.rawValue), at: 1)
             try rows.bind(Int64(space.rawValue), at: 2)
             try rows.bind(copying: from, at: 3)
             try rows.bind(copying: through, at: 4)
+            try rows.bind(Int64(limit), at: 5)
             return try items(rows)
         }
     }

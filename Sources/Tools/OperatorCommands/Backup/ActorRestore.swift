@@ -1,6 +1,5 @@
 import ByteCoding
 import ClientProtocol
-import DurableFiles
 import Foundation
 import Identifiers
 import NIOHTTP1
@@ -42,7 +41,7 @@ struct ActorRestore {
 
     /// What the last restore has replaced.
     func replacedImage() async throws(OperatorFailure) -> ActorImage {
-        guard let path = try await replacedFiles().last else {
+        guard let path = try await replaced().imageToUndo else {
             throw .ended("\(folder.path) knows of no restore of \(address)")
         }
         do { return try ActorImage.decode(Array(Data(contentsOf: URL(filePath: path)))) } catch {
@@ -54,13 +53,8 @@ struct ActorRestore {
         try node.decode(StatusDocument.self, from: await node.get("/status")).cluster
     }
 
-    /// Files are numbered, so that no restore overwrites what an earlier one has kept.
-    private func replacedFiles() async throws(OperatorFailure) -> (last: String?, next: String) {
-        let name = String(XXH64.hash(Array("\(try await cluster())/\(address)".utf8)), radix: 16)
-        func path(_ number: Int) -> String { "\(folder.path)/replaced/\(name)-\(number).actor" }
-        var count = 0
-        while DurableFile.exists(path(count + 1)) { count += 1 }
-        return (count > 0 ? path(count) : nil, path(count + 1))
+    private func replaced() async throws(OperatorFailure) -> ReplacedImages {
+        ReplacedImages(of: address, inCluster: try await cluster(), folder)
     }
 
     /// The actor as it is; it must be parked.
@@ -88,18 +82,21 @@ struct ActorRestore {
     // MARK: Restoring
 
     /// - Returns: whether the actor stays parked, as it was before.
-    func apply(_ image: ActorImage, from source: String) async throws(OperatorFailure) -> Bool {
-        let pieces = try Self.pieces(of: image)
-        let staysParked = try await parkAndKeep()
-        guard image.head != nil else {
+    func apply(
+        _ image: ActorImage, from source: String, isUndo: Bool = false
+    ) async throws(OperatorFailure) -> Bool {
+        let (pieces, replaced) = (try Self.pieces(of: image), try await replaced())
+        let staysParked = try await parkAndKeep(in: replaced, isUndo: isUndo)
+        if image.head == nil {
             _ = try await node.send(.DELETE, "/actors/\(address)")
-            return false
+        } else {
+            for piece in pieces {
+                _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
+            }
+            if !staysParked { _ = try await steer(.release) }
         }
-        for piece in pieces {
-            _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
-        }
-        if !staysParked { _ = try await steer(.release) }
-        return staysParked
+        try replaced.finish()
+        return staysParked && image.head != nil
     }
 
     private static func pieces(of image: ActorImage) throws(OperatorFailure) -> [[UInt8]] {
@@ -116,30 +113,28 @@ struct ActorRestore {
 
     /// Stops the actor, and writes down what it is.
     /// - Returns: whether it was parked for another reason.
-    private func parkAndKeep() async throws(OperatorFailure) -> Bool {
+    private func parkAndKeep(in replaced: ReplacedImages, isUndo: Bool) async throws(OperatorFailure) -> Bool
+    {
         let parked: Outcome
         do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
             guard case .refused(let refusal) = error, refusal.code == "not_found" else { throw error }
-            try await keep(ActorImage())
+            try replaced.keep(ActorImage(), .init(isUndo: isUndo, staysParked: false))
             return false
         }
-        do throws(OperatorFailure) { try await keep(currentImage()) } catch {
-            // The restore that was cut off has kept it.
+        if !parked.changed, let unfinished = replaced.unfinished { return unfinished.staysParked }
+        let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
+        do throws(OperatorFailure) {
+            let image = try await currentImage()
+            // What cannot be put back is not replaced.
+            _ = try Self.pieces(of: image)
+            try replaced.keep(image, .init(isUndo: isUndo, staysParked: staysParked))
+        } catch {
+            // A restore from another folder was cut off, and has kept the actor there.
             if case .refused(let refusal) = error, refusal.code == "half_restored" { return false }
             if parked.changed { _ = try? await steer(.release) }
             throw error
         }
-        return !parked.detail.hasSuffix(Self.parkingReason)
-    }
-
-    private func keep(_ image: ActorImage) async throws(OperatorFailure) {
-        // What cannot be put back is not replaced.
-        _ = try Self.pieces(of: image)
-        let path = try await replacedFiles().next
-        do {
-            try DurableFile.createDirectory(folder.path + "/replaced")
-            try DurableFile.replace(path, with: image.encoded())
-        } catch { throw .ended("nothing was restored, because it could not be undone: \(error)") }
+        return staysParked
     }
 
     private struct Outcome: Decodable {

@@ -47,7 +47,7 @@ extension ActorsCommand {
                 let source = name.map { "the backup \($0)" } ?? "the copy before its last restore"
                 Console.print(["\(address) in \(source):"] + image.summary)
                 guard yes else { return Console.print("nothing was changed; --yes restores it") }
-                let isParked = try await restore.apply(image, from: source)
+                let isParked = try await restore.apply(image, from: source, isUndo: undo)
                 Console.print(
                     "\(address) is restored\(isParked ? ", and parked as before" : ""); --undo reverts it"
                 )

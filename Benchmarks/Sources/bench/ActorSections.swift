@@ -1,0 +1,150 @@
+import ClientProtocol
+import Foundation
+
+/// What grows with an actor, or with the number of timers.
+extension Sections {
+    private static let increment = ActorRequest.Operation.action("increment", input: Payload("1"))
+
+    static func messageBesideAction(_ bench: BenchNode) async throws -> [Figure] {
+        let (messages, actions) = (Samples(), Samples())
+        let (count, before) = (2_000, bench.node.journalCommits)
+        for _ in 0..<count {
+            try await messages.time {
+                try await bench.perform(
+                    "adder", "a", .request(queue: "work", body: Payload("1"), timeoutMillis: nil))
+            }
+            try await actions.time { try await bench.perform("tally", "a", increment) }
+        }
+        let (message, action) = (messages.percentile(0.5), actions.percentile(0.5))
+        return [
+            Figure(
+                "message taken, state changed, answered, p50", message, "us", beside: (action, "an action"),
+                wanted: ("<= 1.2x", message <= 1.2 * action)),
+            Figure("  commits for each", Double(bench.node.journalCommits - before) / Double(count) - 1, ""),
+        ]
+    }
+
+    /// One field of a large state changes, in turns with the action of a small actor.
+    @Sendable static func largeStates() async throws -> [Figure] {
+        let bench = try await BenchNode()
+        defer { bench.remove() }
+        var figures: [Figure] = []
+        for kilobytes in [4, 29, 81, 263] {
+            let lines = kilobytes * 1_000 / 71
+            let (large, small) = (Samples(), Samples())
+            _ = try await bench.perform("chat", "c", .action("fill", input: Payload("\(lines)")))
+            for index in 0..<1_000 {
+                let line = Payload("\(index * 37 % lines)")
+                try await large.time { try await bench.perform("chat", "c", .action("edit", input: line)) }
+                try await small.time { try await bench.perform("tally", "t", increment) }
+            }
+            let (time, base) = (large.percentile(0.5), small.percentile(0.5))
+            figures.append(
+                Figure(
+                    "small change of a state of \(kilobytes) KB, p50", time, "us",
+                    beside: (base, "of a small state"),
+                    wanted: ("<= \(2 * kilobytes) us more", time <= base + 2 * Double(kilobytes))))
+        }
+        let edit = ActorRequest.Operation.action("edit", input: Payload("9"))
+        let (large, small) = (
+            try await written(bench, "chat", edit), try await written(bench, "tally", increment)
+        )
+        figures.append(
+            Figure("  written for each, journal and tables", large, "KB", beside: (small, "of a small state"))
+        )
+        var others: [Double] = []
+        for (kind, operation) in [("chat", edit), ("tally", increment)] {
+            let load = Task { while !Task.isCancelled { _ = try await bench.perform(kind, "c", operation) } }
+            others.append(try await probe(bench) { $0 < 4_000 }.percentile(0.99))
+            load.cancel()
+            try await load.value
+        }
+        try await bench.stop()
+        return figures + [
+            Figure(
+                "  other actors meanwhile, p99", others[0], "us", beside: (others[1], "beside a small state"))
+        ]
+    }
+
+    /// Kilobytes that the process writes for one request.
+    private static func written(
+        _ bench: BenchNode, _ kind: String, _ operation: ActorRequest.Operation
+    ) async throws -> Double {
+        func total() throws -> Double {
+            let words = try String(contentsOfFile: "/proc/self/io", encoding: .utf8).split(
+                whereSeparator: \.isWhitespace)
+            return words.firstIndex(of: "wchar:").flatMap { Double(words[$0 + 1]) } ?? .nan
+        }
+        let before = try total()
+        for _ in 0..<2_000 { _ = try await bench.perform(kind, "c", operation) }
+        return try (total() - before) / 2_000 / 1_000
+    }
+
+    /// Times actions of small actors on all shards, one after the other.
+    private static func probe(
+        _ bench: BenchNode, while goesOn: (Int) async throws -> Bool
+    ) async throws -> Samples {
+        let samples = Samples()
+        while try await goesOn(samples.count) {
+            for key in 0..<8 {
+                try await samples.time { try await bench.perform("tally", "p\(key)", increment) }
+            }
+        }
+        return samples
+    }
+
+    /// The first request after a restart, to an actor with many idempotency keys and to one without.
+    @Sendable static func manyKeys() async throws -> [Figure] {
+        var bench = try await BenchNode()
+        defer { bench.remove() }
+        let target = try BenchNode.address("tally", "keys")
+        func request() -> ActorRequest {
+            ActorRequest(target: target, operation: increment, identity: .key("\(UUID())"))
+        }
+        for _ in 0..<50_000 { bench.node.host.submit(request()) { _ in } }
+        _ = try await bench.node.host.perform(request())
+        let (many, none) = (Samples(), Samples())
+        for _ in 0..<11 {
+            try await bench.stop()
+            bench = try await BenchNode(directory: bench.directory)
+            _ = try await bench.perform("tally", "first", increment)
+            try await none.time { try await bench.perform("tally", "none", increment) }
+            try await many.time { try await bench.node.host.perform(request()) }
+        }
+        try await bench.stop()
+        let time = many.percentile(0.5) / 1_000
+        return [
+            Figure(
+                "first request to an actor with 50,000 keys, p50", time, "ms",
+                beside: (none.percentile(0.5) / 1_000, "with none"), wanted: ("<= 2 ms", time <= 2))
+        ]
+    }
+
+    /// Requests while the timers of a million hibernated runs are due at the same moment.
+    @Sendable static func timers() async throws -> [Figure] {
+        let bench = try await BenchNode(idle: .milliseconds(100))
+        defer { bench.remove() }
+        let count = (Bench.setting("BENCH_TIMERS") ?? 1_000_000) / 1_000 * 1_000
+        let due = Date() + 5 + Double(count) / 8_000
+        let input = Payload("\(UInt64(due.timeIntervalSince1970 * 1e6))")
+        for batch in 0..<count / 1_000 {
+            _ = try await timed(
+                bench, "alarm", prefix: "a\(batch)-", count: 1_000, counter: "creations", input: input)
+        }
+        try await bench.allAsleep()
+        let quiet = try await probe(bench) { $0 < 2_000 }
+        // The eight actors of the probe have ended, and alarms that were made too late.
+        let ended = try await bench.figure("runsEnded")
+        let waiting = count + 8 - ended
+        try await Task.sleep(for: .seconds(max(0, due.timeIntervalSinceNow)))
+        let busy = try await probe(bench) { _ in try await bench.figure("runsEnded") < ended + waiting }
+        let seconds = -due.timeIntervalSinceNow
+        try await bench.stop()
+        return [Figure("\(waiting) timers due at once, until all have fired", seconds, "s")]
+            + [("p50", 0.5), ("p99", 0.99), ("longest", 1)].map { name, share in
+                Figure(
+                    "  an action meanwhile, \(name)", busy.percentile(share) / 1_000, "ms",
+                    beside: (quiet.percentile(share) / 1_000, "before"))
+            }
+    }
+}

@@ -1,0 +1,37 @@
+import Foundation
+
+extension Sections {
+    /// From the SIGKILL of one of three nodes until 32 actors, a third of them its own, have taken an action.
+    /// Every third victim leads the control plane. Each has a cluster of its own, because a node that is just
+    /// back owns nothing.
+    @Sendable static func failover() async throws -> [Figure] {
+        let (all, leaders) = (Samples(), Samples())
+        for round in 0..<(Bench.setting("BENCH_KILLS") ?? 9) {
+            let cluster = try BenchCluster(size: 3)
+            defer { cluster.end() }
+            try BenchCluster.wait("three voters") {
+                (try cluster.members[0].administer("describe")["voters"] as? [Any])?.count == 3
+            }
+            let leader = try cluster.members[0].administer("describe")["leader"] as? Int ?? 1
+            let (victim, witness) = (
+                cluster.members[(leader - 1 + round) % 3], cluster.members[(leader + round) % 3]
+            )
+            _ = try witness.ask(.reach(count: 32))
+            // At any moment between two heartbeats.
+            try await Task.sleep(for: .milliseconds(.random(in: 500..<1_000)))
+            let began = ContinuousClock.now
+            victim.kill()
+            _ = try witness.ask(.reach(count: 32))
+            all.add(.now - began)
+            if round.isMultiple(of: 3) { leaders.add(.now - began) }
+        }
+        let (median, longest) = (all.percentile(0.5) / 1e6, all.percentile(1) / 1e6)
+        return [
+            Figure(
+                "SIGKILL of an owner to success elsewhere, p50", median, "s",
+                wanted: ("<= 0.9 s", median <= 0.9)),
+            Figure("  longest of \(all.count)", longest, "s", wanted: ("<= 1.5 s", longest <= 1.5)),
+            Figure("  where it led the control plane, p50", leaders.percentile(0.5) / 1e6, "s"),
+        ]
+    }
+}

@@ -1,0 +1,53 @@
+import Foundation
+
+extension Sections {
+    /// `wrk` with 64 connections, in turns against the node and one worker of nginx with a fixed answer.
+    @Sendable static func http() async throws -> [Figure] {
+        let bench = try await BenchNode()
+        defer { bench.remove() }
+        let (folder, port) = (URL(filePath: bench.directory).path, try BenchCluster.freePorts(1)[0])
+        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map { "\($0)_temp_path .;" }
+        let settings = """
+            daemon off; master_process off; pid nginx.pid; events {}
+            http { access_log off; keepalive_requests 100000000; \(temporary.joined(separator: " "))
+                server { listen 127.0.0.1:\(port); return 200 '{"output":1}'; } }
+            """
+        try Data(settings.utf8).write(to: URL(filePath: folder + "/nginx.conf"))
+        try Data(#"wrk.method = "POST"; wrk.body = "1""#.utf8).write(to: URL(filePath: folder + "/post.lua"))
+        let nginx = try Process.run(
+            URL(filePath: "/usr/sbin/nginx"), arguments: ["-p", folder, "-e", "stderr", "-c", "nginx.conf"])
+        defer { kill(nginx.processIdentifier, SIGKILL) }
+        var rates: [[Double]] = [[], [], []]
+        for _ in 0..<5 {
+            for (index, action) in ["count", "increment", "fixed"].enumerated() {
+                let target = action == "fixed" ? port : bench.node.port
+                let url = "http://127.0.0.1:\(target)/actors/tally/h/actions/\(action)"
+                rates[index].append(try wrk(url, script: folder + "/post.lua"))
+            }
+        }
+        try await bench.stop()
+        let limit = rates[2].median
+        return zip(rates, [("queries", 2), ("increments", 3)]).flatMap { rates, kind in
+            [
+                Figure(
+                    "HTTP \(kind.0), 64 connections, median", rates.median, "/s", beside: (limit, "nginx"),
+                    wanted: (">= 1/\(kind.1) of nginx", rates.median * Double(kind.1) >= limit)),
+                Figure("  best of \(rates.count) rounds", rates.max() ?? 0, "/s"),
+            ]
+        }
+    }
+
+    private static func wrk(_ url: String, script: String) throws -> Double {
+        let (process, output) = (Process(), Pipe())
+        process.executableURL = URL(filePath: "/usr/bin/wrk")
+        process.arguments = ["-t1", "-c64", "-d2s", "-s", script, url]
+        process.standardOutput = output
+        try process.run()
+        let text = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+        let words = text.split(whereSeparator: \.isWhitespace)
+        guard !text.contains("Non-2xx"),
+            let rate = words.firstIndex(of: "Requests/sec:").flatMap({ Double(words[$0 + 1]) })
+        else { throw BenchError("wrk says: \(text)") }
+        return rate
+    }
+}

@@ -1,0 +1,181 @@
+/// The long collections of a state with their JSON, so that the next encoding asks only changed elements.
+///
+/// Sound to share: it holds only types that have a `ValueLayout`, in which nothing changes in place.
+package struct EncodedCollections: @unchecked Sendable {
+    fileprivate struct Entry {
+        /// An array. Keeping it is what lets equal bytes prove equal elements.
+        var elements: Any
+        var level: Int
+        /// The elements, each with a comma behind it.
+        var json: [UInt8] = []
+        /// Where each one begins, and the end.
+        var starts: [Int] = [0]
+        /// Of a dictionary: its elements in the order of their keys.
+        var order: [Int] = []
+    }
+
+    /// Shorter collections are encoded as quickly as they are compared.
+    fileprivate static let countMin = 16
+    /// So many neighbours may have been removed, and what follows them is still found.
+    fileprivate static let leapMax = 8
+
+    private var earlier: ArraySlice<Entry> = []
+    fileprivate var entries: [Entry] = []
+
+    package init() {}
+
+    var forNextEncoding: EncodedCollections {
+        var next = EncodedCollections()
+        next.earlier = entries[...]
+        return next
+    }
+
+    /// Guesses which collection that was. A wrong guess only finds no equal elements.
+    fileprivate mutating func takeEarlier(_ wanted: Any.Type, level: Int) -> Entry? {
+        let found = earlier.prefix(Self.leapMax).firstIndex {
+            $0.level == level && type(of: $0.elements) == wanted
+        }
+        guard let found else { return nil }
+        defer { earlier = earlier[(found + 1)...] }
+        return earlier[found]
+    }
+}
+
+/// A collection that `JSONOutput` writes by itself.
+protocol EncodableCollection { func write(to output: JSONOutput) throws }
+
+extension EncodableCollection {
+    /// - Parameter value: one of this type.
+    static func write(_ value: UnsafeRawPointer, to output: JSONOutput) throws {
+        try value.assumingMemoryBound(to: Self.self).pointee.write(to: output)
+    }
+}
+
+extension Array: EncodableCollection where Element: Encodable {
+    func write(to output: JSONOutput) throws {
+        let place = output.place
+        output.begin(at: place, isObject: false)
+        if let layout = output.layout(of: Element.self, count: count) {
+            return try output.remember(self, layout, sorts: false) { try output.write($0) }
+        }
+        for element in self {
+            output.next(in: place, key: nil)
+            try output.write(element)
+        }
+    }
+}
+
+extension Set: EncodableCollection where Element: Encodable {
+    func write(to output: JSONOutput) throws { try Array(self).write(to: output) }
+}
+
+extension Dictionary: EncodableCollection where Key == String, Value: Encodable {
+    func write(to output: JSONOutput) throws {
+        let place = output.place
+        output.begin(at: place, isObject: true)
+        if let layout = output.layout(of: Element.self, count: count) {
+            return try output.remember(Array(self), layout, sorts: true) {
+                output.write(key: $0.key)
+                try output.write($0.value)
+            }
+        }
+        for (key, value) in self {
+            output.next(in: place, key: key)
+            try output.write(value)
+        }
+    }
+}
+
+extension JSONOutput {
+    private typealias Entry = EncodedCollections.Entry
+
+    /// - Returns: nil if such a collection is not remembered.
+    fileprivate func layout(of element: Any.Type, count: Int) -> ValueLayout? {
+        count >= EncodedCollections.countMin && memory != nil ? ValueLayout.of(element) : nil
+    }
+
+    /// Fills the open container, with the earlier JSON of elements that are the same.
+    fileprivate func remember<Element>(
+        _ elements: [Element], _ layout: ValueLayout, sorts: Bool, _ write: (Element) throws -> Void
+    ) throws {
+        // Collections inside of these elements are remembered as parts of them.
+        var own = memory.take()
+        defer { memory = own }
+        let start = place
+        let old =
+            own?.takeEarlier([Element].self, level: start.level) ?? Entry(elements: [Element](), level: 0)
+        let sources = (old.elements as? [Element] ?? []).withUnsafeBytes { old in
+            elements.withUnsafeBytes { layout.sources(of: $0, in: old, stride: MemoryLayout<Element>.stride) }
+        }
+        var new = Entry(elements: elements, level: start.level)
+        new.starts.reserveCapacity(sources.count + 1)
+        while case let index = new.starts.count - 1, index < sources.count {
+            if sources[index] == nil {
+                try write(elements[index])
+                append(",")
+                new.starts.append(bytes.count - start.offset)
+            } else {
+                copy(sources[index...], from: old, to: &new)
+            }
+        }
+        guard !hasGivenUp else { return }
+        new.json = Array(bytes[start.offset...])
+        if sorts { sort(&new, at: start.offset, sources, old) }
+        bytes.removeLast()
+        own?.entries.append(new)
+    }
+
+    /// Copies the first element, and all that followed it before as well.
+    private func copy(_ sources: ArraySlice<Int?>, from old: Entry, to new: inout Entry) {
+        guard let first = sources.first ?? nil, let end = new.starts.last else { return }
+        var next = first
+        for source in sources {
+            guard source == next else { break }
+            next += 1
+            new.starts.append(end + old.starts[next] - old.starts[first])
+        }
+        bytes.append(contentsOf: old.json[old.starts[first]..<old.starts[next]])
+    }
+
+    /// Writes the members again by their keys. Those that were there before keep their order.
+    private func sort(_ new: inout Entry, at offset: Int, _ sources: [Int?], _ old: Entry) {
+        var moved = [Int?](repeating: nil, count: old.order.count)
+        for (index, source) in sources.enumerated() { if let source { moved[source] = index } }
+        let starts = new.starts
+        // Swift's sort merges the runs that it finds, so this costs little more than one pass.
+        new.order = (old.order.compactMap { moved[$0] } + sources.indices.filter { sources[$0] == nil })
+            .sorted { isBefore(offset + starts[$0], offset + starts[$1]) }
+        bytes.removeLast(new.json.count)
+        new.json.withUnsafeBufferPointer { json in
+            for index in new.order {
+                bytes.append(
+                    contentsOf: UnsafeBufferPointer(rebasing: json[starts[index]..<starts[index + 1]]))
+            }
+        }
+    }
+}
+
+extension ValueLayout {
+    /// For each new element an old one that is the same: behind the last one that was found, or as far from
+    /// the start or from the end.
+    fileprivate func sources(
+        of new: UnsafeRawBufferPointer, in old: UnsafeRawBufferPointer, stride: Int
+    ) -> [Int?] {
+        let (count, oldCount) = (new.count / stride, old.count / stride)
+        guard let new = new.baseAddress, let old = old.baseAddress else {
+            return Array(repeating: nil, count: count)
+        }
+        var next = 0
+        return (0..<count).map { index in
+            func fits(_ source: Int) -> Bool {
+                source >= 0 && source < oldCount && isSame(at: new + index * stride, old + source * stride)
+            }
+            let fromEnd = index + oldCount - count
+            let found =
+                (next...next + EncodedCollections.leapMax).first(where: fits)
+                ?? (fits(index) ? index : fits(fromEnd) ? fromEnd : nil)
+            if let found { next = found + 1 }
+            return found
+        }
+    }
+}

@@ -1,0 +1,242 @@
+import ClientProtocol
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Writes JSON into one buffer: the bytes of `JSONEncoder` with sorted keys, without its tree.
+///
+/// It gives up on all that is unusual or wrong, such as containers that are filled in turns, a `superEncoder`
+/// or NaN. `PayloadCoding` then asks Foundation, which also words the errors.
+final class JSONOutput {
+    /// Where a value begins, and in how many containers.
+    struct Place {
+        var offset: Int
+        var level: Int
+    }
+
+    /// Where a member of an object stands.
+    struct Member {
+        var start: Int
+        var end = 0
+    }
+
+    private struct Container {
+        var offset: Int
+        var isObject: Bool
+        var firstMember: Int
+        var count = 0
+        var lastKey: String?
+    }
+
+    // Each byte touches these, and no access lasts while users' code runs.
+    @exclusivity(unchecked) var bytes: [UInt8] = []
+    @exclusivity(unchecked) private var open: [Container] = []
+    @exclusivity(unchecked) private var members: [Member] = []
+    @exclusivity(unchecked) private var scratch: [UInt8] = []
+    @exclusivity(unchecked) var hasGivenUp = false
+    /// nil: collections are not remembered.
+    var memory: EncodedCollections?
+
+    var place: Place { Place(offset: bytes.count, level: open.count) }
+
+    /// - Returns: nil if Foundation is to encode the value.
+    static func encode(
+        _ value: some Encodable, capacity: Int, _ memory: inout EncodedCollections?
+    ) -> [UInt8]? {
+        let output = JSONOutput()
+        output.bytes.reserveCapacity(capacity)
+        output.memory = memory
+        try? output.write(value)
+        guard !output.hasGivenUp else { return nil }
+        memory = output.memory?.forNextEncoding
+        return output.bytes
+    }
+
+    // MARK: Values
+
+    func write<Value: Encodable>(_ value: Value) throws {
+        guard !hasGivenUp, !writeKnown(value) else { return }
+        let start = place
+        do {
+            if let collection = Value.self as? any EncodableCollection.Type {
+                try withUnsafePointer(to: value) { try collection.write($0, to: self) }
+            } else {
+                try value.encode(to: JSONOutputEncoder(output: self, place: start))
+            }
+        } catch {
+            // Half a value stands there, and its container may catch the error and go on.
+            hasGivenUp = true
+            throw error
+        }
+        if bytes.count == start.offset || open.count < start.level { hasGivenUp = true }
+        close(to: start.level)
+    }
+
+    /// The commonest types, and those that `JSONEncoder` does not ask to encode themselves.
+    private func writeKnown<Value>(_ value: Value) -> Bool {
+        // Sound: each cast follows the comparison of its types.
+        func cast<Known>(_: Known.Type) -> Known { unsafeBitCast(value, to: Known.self) }
+        switch ObjectIdentifier(Value.self) {
+        case ObjectIdentifier(String.self): write(text: cast(String.self))
+        case ObjectIdentifier(Int.self): write(integer: cast(Int.self))
+        case ObjectIdentifier(Data.self): write(text: cast(Data.self).base64EncodedString())
+        case ObjectIdentifier(URL.self): write(text: cast(URL.self).absoluteString)
+        case ObjectIdentifier(Decimal.self):
+            let number = cast(Decimal.self)
+            write(plain: number.isNaN ? nil : number.description)
+        case ObjectIdentifier(Date.self):
+            write(plain: WrittenDate.json(secondsSince2001: cast(Date.self).timeIntervalSinceReferenceDate))
+        default: return false
+        }
+        return true
+    }
+
+    /// - Parameter plain: nil gives up.
+    func write(plain: String?) {
+        guard var plain else {
+            hasGivenUp = true
+            return
+        }
+        plain.withUTF8 { bytes.append(contentsOf: $0) }
+    }
+
+    func write(integer: some BinaryInteger) { write(plain: String(integer)) }
+
+    func write(number: some BinaryFloatingPoint & CustomStringConvertible) {
+        write(plain: number.isFinite ? number.description : nil)
+        if bytes.suffix(2).elementsEqual(".0".utf8) { bytes.removeLast(2) }
+    }
+
+    func write(text: String, isKey: Bool = false) {
+        var text = text
+        append("\"")
+        text.withUTF8 { text in
+            var copied = 0
+            for (index, byte) in text.enumerated()
+            where byte < 0x20 || byte == 0x22 || byte == 0x2F || byte == 0x5C {
+                bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[copied..<index]))
+                copied = index + 1
+                escape(byte)
+                // Its escape would sort elsewhere.
+                if isKey, byte < 0x20 { hasGivenUp = true }
+            }
+            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[copied...]))
+        }
+        append("\"")
+    }
+
+    private func escape(_ byte: UInt8) {
+        append("\\")
+        switch byte {
+        case 0x08: append("b")
+        case 0x09: append("t")
+        case 0x0A: append("n")
+        case 0x0C: append("f")
+        case 0x0D: append("r")
+        case ..<0x20: write(plain: (byte < 0x10 ? "u000" : "u00") + String(byte, radix: 16))
+        default: bytes.append(byte)
+        }
+    }
+
+    func append(_ character: Unicode.Scalar) { bytes.append(UInt8(ascii: character)) }
+
+    // MARK: Containers
+
+    /// Opens a container at a place, unless the same is open there.
+    func begin(at place: Place, isObject: Bool) {
+        guard bytes.count == place.offset else {
+            if !isOpen(place) || open[place.level].isObject != isObject { hasGivenUp = true }
+            return
+        }
+        open.append(Container(offset: place.offset, isObject: isObject, firstMember: members.count))
+        append(isObject ? "{" : "[")
+        if open.count > JSONScanner.valueDepthMax { hasGivenUp = true }
+    }
+
+    private func isOpen(_ place: Place) -> Bool {
+        open.count > place.level && open[place.level].offset == place.offset
+    }
+
+    /// Prepares for the next value of the container at a place, which ends the containers in it.
+    func next(in place: Place, key: String?) {
+        guard isOpen(place) else {
+            hasGivenUp = true
+            return
+        }
+        close(to: place.level + 1)
+        if open[place.level].count > 0 { append(",") }
+        open[place.level].count += 1
+        guard let key else { return }
+        members.append(Member(start: bytes.count))
+        write(key: key)
+    }
+
+    /// How many values the container at a place has.
+    func count(at place: Place) -> Int { isOpen(place) ? open[place.level].count : 0 }
+
+    /// A value that depends on its path must not be remembered, so it is Foundation's.
+    func path(to place: Place) -> [any CodingKey] {
+        hasGivenUp = true
+        return open.prefix(place.level).map { $0.lastKey?.codingKey ?? max(0, $0.count - 1).codingKey }
+    }
+
+    func write(key: String) {
+        if !open.isEmpty { open[open.count - 1].lastKey = key }
+        write(text: key, isKey: true)
+        append(":")
+    }
+
+    private func close(to level: Int) {
+        while open.count > level, !hasGivenUp {
+            let container = open.removeLast()
+            if members.count - container.firstMember > 1 { sortMembers(from: container.firstMember) }
+            members.removeLast(members.count - container.firstMember)
+            append(container.isObject ? "}" : "]")
+        }
+    }
+
+    private func sortMembers(from first: Int) {
+        let (own, start) = (first..<members.count, members[first].start)
+        if own.dropLast().allSatisfy({ isBefore(members[$0].start, members[$0 + 1].start) }) { return }
+        append(",")
+        for index in own {
+            members[index].end = index + 1 < members.count ? members[index + 1].start : bytes.count
+        }
+        members.withUnsafeMutableBufferPointer { members in
+            var sorted = UnsafeMutableBufferPointer(rebasing: members[own])
+            sorted.sort { isBefore($0.start, $1.start) }
+        }
+        scratch.removeAll(keepingCapacity: true)
+        scratch.append(contentsOf: bytes[start...])
+        bytes.removeLast(scratch.count)
+        scratch.withUnsafeBufferPointer { unsorted in
+            for index in own {
+                let range = members[index].start - start..<members[index].end - start
+                bytes.append(contentsOf: UnsafeBufferPointer(rebasing: unsorted[range]))
+            }
+        }
+        bytes.removeLast()
+    }
+
+    /// Compares the keys that begin at two offsets by their UTF-8. A key that comes twice gives up.
+    func isBefore(_ one: Int, _ other: Int) -> Bool {
+        func next(_ offset: inout Int) -> Int {
+            offset += 1
+            if bytes[offset] == UInt8(ascii: "\"") { return -1 }
+            if bytes[offset] == UInt8(ascii: "\\") { offset += 1 }
+            return Int(bytes[offset])
+        }
+        var (one, other) = (one, other)
+        while true {
+            let (left, right) = (next(&one), next(&other))
+            if left != right { return left < right }
+            if left < 0 {
+                hasGivenUp = true
+                return false
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+/// What `Encodable` values see of a `JSONOutput`: the place of one value.
+struct JSONOutputEncoder: Encoder {
+    let output: JSONOutput
+    let place: JSONOutput.Place
+
+    var userInfo: [CodingUserInfoKey: Any] { [:] }
+    var codingPath: [any CodingKey] { output.path(to: place) }
+
+    func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
+        output.begin(at: place, isObject: true)
+        return KeyedEncodingContainer(Keyed(encoder: self))
+    }
+
+    func unkeyedContainer() -> any UnkeyedEncodingContainer {
+        output.begin(at: place, isObject: false)
+        return Unkeyed(encoder: self, count: output.count(at: place))
+    }
+
+    func singleValueContainer() -> any SingleValueEncodingContainer { self }
+
+    private func next(_ key: String? = nil) -> JSONOutputEncoder {
+        output.next(in: place, key: key)
+        return JSONOutputEncoder(output: output, place: output.place)
+    }
+
+    private func givingUp() -> any Encoder {
+        output.hasGivenUp = true
+        return self
+    }
+
+    private struct Keyed<Key: CodingKey>: KeyedEncodingContainerProtocol {
+        let encoder: JSONOutputEncoder
+        var codingPath: [any CodingKey] { encoder.codingPath }
+
+        private func next(_ key: Key) -> JSONOutputEncoder { encoder.next(key.stringValue) }
+
+        func encodeNil(forKey key: Key) { next(key).encodeNil() }
+        func encode(_ value: Bool, forKey key: Key) { next(key).encode(value) }
+        func encode(_ value: String, forKey key: Key) { next(key).encode(value) }
+        func encode(_ value: Int, forKey key: Key) { next(key).encode(value) }
+        func encode(_ value: Double, forKey key: Key) { next(key).encode(value) }
+        func encode(_ value: Int128, forKey key: Key) { next(key).encode(value) }
+        func encode(_ value: UInt128, forKey key: Key) { next(key).encode(value) }
+        func encode(_ value: some Encodable, forKey key: Key) throws { try next(key).encode(value) }
+        func nestedContainer<Nested>(
+            keyedBy type: Nested.Type, forKey key: Key
+        ) -> KeyedEncodingContainer<Nested> {
+            next(key).container(keyedBy: type)
+        }
+        func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
+            next(key).unkeyedContainer()
+        }
+        func superEncoder() -> any Encoder { encoder.next("super").givingUp() }
+        func superEncoder(forKey key: Key) -> any Encoder { next(key).givingUp() }
+    }
+
+    private struct Unkeyed: UnkeyedEncodingContainer {
+        let encoder: JSONOutputEncoder
+        var codingPath: [any CodingKey] { encoder.codingPath }
+        var count: Int
+
+        private mutating func next() -> JSONOutputEncoder {
+            count += 1
+            return encoder.next()
+        }
+
+        mutating func encodeNil() { next().encodeNil() }
+        mutating func encode(_ value: Int128) { next().encode(value) }
+        mutating func encode(_ value: UInt128) { next().encode(value) }
+        mutating func encode(_ value: some Encodable) throws { try next().encode(value) }
+        mutating func nestedContainer<Nested>(keyedBy type: Nested.Type) -> KeyedEncodingContainer<Nested> {
+            next().container(keyedBy: type)
+        }
+        mutating func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { next().unkeyedContainer() }
+        mutating func superEncoder() -> any Encoder { next().givingUp() }
+    }
+}
+
+extension JSONOutputEncoder: SingleValueEncodingContainer {
+    /// The output, for the one value of this place.
+    private var fresh: JSONOutput {
+        if output.bytes.count != place.offset { output.hasGivenUp = true }
+        return output
+    }
+
+    func encodeNil() { fresh.write(plain: "null") }
+    func encode(_ value: Bool) { fresh.write(plain: value ? "true" : "false") }
+    func encode(_ value: String) { fresh.write(text: value) }
+    func encode(_ value: Double) { fresh.write(number: value) }
+    func encode(_ value: Float) { fresh.write(number: value) }
+    func encode(_ value: Int) { fresh.write(integer: value) }
+    func encode(_ value: Int8) { fresh.write(integer: value) }
+    func encode(_ value: Int16) { fresh.write(integer: value) }
+    func encode(_ value: Int32) { fresh.write(integer: value) }
+    func encode(_ value: Int64) { fresh.write(integer: value) }
+    func encode(_ value: Int128) { fresh.write(integer: value) }
+    func encode(_ value: UInt) { fresh.write(integer: value) }
+    func encode(_ value: UInt8) { fresh.write(integer: value) }
+    func encode(_ value: UInt16) { fresh.write(integer: value) }
+    func encode(_ value: UInt32) { fresh.write(integer: value) }
+    func encode(_ value: UInt64) { fresh.write(integer: value) }
+    func encode(_ value: UInt128) { fresh.write(integer: value) }
+    func encode(_ value: some Encodable) throws { try fresh.write(value) }
+}

@@ -1,0 +1,116 @@
+import Synchronization
+
+#if os(Linux)
+@_spi(Reflection) import Swift
+#endif
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// The bytes in memory that decide a value of a type with value semantics throughout.
+///
+/// While a copy of such a value is kept, its strings and collections are copied before they are changed. So
+/// a value with the same bytes is the same value, however large. Other bytes prove nothing.
+struct ValueLayout: Sendable {
+    /// Without padding, which copies do not keep.
+    private var ranges: [Range<Int>] = []
+
+    private static let known = Mutex<[ObjectIdentifier: ValueLayout?]>([:])
+    private static let leaves: [Any.Type] = [String.self, Data.self, URL.self, Bool.self]
+
+    /// - Returns: nil if a value may hold what changes in place or cannot be looked into: a class, a pointer,
+    ///   an existential, or an enumeration with more than plain bytes.
+    static func of(_ type: Any.Type) -> ValueLayout? {
+        known.withLock { known in
+            if let layout = known[ObjectIdentifier(type)] { return layout }
+            var (layout, seen) = (ValueLayout(), Set<ObjectIdentifier>())
+            let found = layout.add(type, at: 0, &seen) ? layout : nil
+            known[ObjectIdentifier(type)] = .some(found)
+            return found
+        }
+    }
+
+    func isSame<Value>(_ one: Value, _ other: Value) -> Bool {
+        withUnsafePointer(to: one) { one in withUnsafePointer(to: other) { isSame(at: one, $0) } }
+    }
+
+    func isSame(at one: UnsafeRawPointer, _ other: UnsafeRawPointer) -> Bool {
+        for range in ranges {
+            var place = range.lowerBound
+            while place + 8 <= range.upperBound {
+                guard
+                    (one + place).loadUnaligned(as: UInt64.self)
+                        == (other + place).loadUnaligned(as: UInt64.self)
+                else { return false }
+                place += 8
+            }
+            while place < range.upperBound {
+                guard (one + place).load(as: UInt8.self) == (other + place).load(as: UInt8.self) else {
+                    return false
+                }
+                place += 1
+            }
+        }
+        return true
+    }
+
+    /// - Parameter seen: types of contents that were looked into; a type may contain itself.
+    private mutating func add(_ type: Any.Type, at offset: Int, _ seen: inout Set<ObjectIdentifier>) -> Bool {
+        func facts<Value>(_: Value.Type) -> (Int, Bool) { (MemoryLayout<Value>.size, _isPOD(Value.self)) }
+        let (size, isPlain) = _openExistential(type, do: facts)
+        if let container = type as? any ValueContainer.Type {
+            for content in container.contents where seen.insert(ObjectIdentifier(content)).inserted {
+                var inner = ValueLayout()
+                guard seen.count < 1_000, inner.add(content, at: 0, &seen) else { return false }
+            }
+        } else if !Self.leaves.contains(where: { $0 == type }), !(isPlain && type is any Numeric.Type) {
+            // The runtime names a field `Void` if it cannot find its type.
+            guard type != Void.self, let fields = Self.fields(of: type) else { return false }
+            // A type of C may have bit fields, which the runtime does not list.
+            if !fields.isEmpty, !String(reflecting: type).hasPrefix("__C") {
+                return fields.allSatisfy { add($0.type, at: offset + $0.offset, &seen) }
+            }
+            guard isPlain else { return false }
+        }
+        let start = ranges.last?.upperBound == offset ? ranges.removeLast().lowerBound : offset
+        ranges.append(start..<offset + size)
+        return true
+    }
+
+    private struct Probe<Value> { var value: Value }
+
+    /// - Returns: none for an enumeration; nil for what is no structure or tuple either.
+    private static func fields(of type: Any.Type) -> [(type: Any.Type, offset: Int)]? {
+        #if os(Linux)
+        // The runtime tells the kind of a field only, and crashes if it is asked for those of an existential.
+        func probe<Value>(_: Value.Type) -> Any.Type { Probe<Value>.self }
+        var kind = _MetadataKind.unknown
+        _forEachField(of: _openExistential(type, do: probe)) { _, _, _, found in
+            kind = found
+            return true
+        }
+        guard kind == .struct || kind == .tuple else { return kind == .enum ? [] : nil }
+        var fields: [(type: Any.Type, offset: Int)] = []
+        _forEachField(of: type) { _, offset, type, _ in
+            fields.append((type, offset))
+            return true
+        }
+        return fields
+        #else
+        return nil
+        #endif
+    }
+}
+
+/// A type of the standard library that has value semantics if its contents have.
+private protocol ValueContainer { static var contents: [Any.Type] { get } }
+
+extension Array: ValueContainer { fileprivate static var contents: [Any.Type] { [Element.self] } }
+extension Set: ValueContainer { fileprivate static var contents: [Any.Type] { [Element.self] } }
+extension Optional: ValueContainer { fileprivate static var contents: [Any.Type] { [Wrapped.self] } }
+extension Dictionary: ValueContainer {
+    fileprivate static var contents: [Any.Type] { [Key.self, Value.self] }
+}

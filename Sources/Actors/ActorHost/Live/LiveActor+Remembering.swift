@@ -1,0 +1,79 @@
+import ByteCoding
+import ClientProtocol
+import Logging
+import MailboxCore
+import PartitionStore
+import TimeAndChance
+
+/// Reads the requests that an actor remembers (A13). A day of idempotency keys can be many: the actor serves
+/// after the first page, and looks single keys up until the others have come, a page in each round.
+extension LiveActor {
+    private static let requestsPerPage = 128
+
+    func loadRequests() throws {
+        deduplication.unreadFrom = []
+        repeat { try readPage() } while !deduplication.hasSessions
+        guard deduplication.unreadFrom != nil else { return }
+        // Turns ask for these, and a read that fails must not fail a turn.
+        for item in try shard.store.requests(
+            from: DeduplicationCore.firstMessageID, limit: .max, of: id, in: partition)
+        {
+            try deduplication.restore(id: item.id, value: item.body)
+        }
+        readOn()
+    }
+
+    /// What the actor knows of a request.
+    func recall(_ identity: RequestIdentityID) throws(ActorError) -> DeduplicationCore.Verdict {
+        do {
+            if deduplication.mayLack(identity),
+                let value = try shard.store.item(
+                    identity.encoded, of: id, in: partition, space: .deduplication)
+            {
+                try deduplication.restore(id: identity.encoded, value: value)
+            }
+        } catch {
+            shard.logger.error("a request that \(address) remembers cannot be read: \(error)")
+            throw .internalError
+        }
+        return deduplication.check(identity)
+    }
+
+    /// Answers a request that has come before.
+    /// - Returns: false if it is new.
+    func answerIfKnown(_ request: ShardRequest) -> Bool {
+        guard let identity = request.request.identityInActor else { return false }
+        do {
+            switch try recall(identity) {
+            case .new: return false
+            case .known(let outcome): repeatReply(outcome, request)
+            case .expired: request.reply(.failure(.sessionExpired))
+            }
+        } catch { request.reply(.failure(error)) }
+        return true
+    }
+
+    private func readPage() throws {
+        guard let first = deduplication.unreadFrom else { return }
+        let page = try shard.store.requests(from: first, limit: Self.requestsPerPage, of: id, in: partition)
+        for item in page { try deduplication.restore(id: item.id, value: item.body) }
+        deduplication.unreadFrom = page.count < Self.requestsPerPage ? nil : page.last.map { $0.id + [0] }
+    }
+
+    private func readOn() {
+        readsRequests = true
+        shard.executor.postToNextRound { [self] in
+            whenFree { [self] in
+                readsRequests = false
+                guard phase == .awake, shard.live[address] === self, !shard.isStopping else { return }
+                do { try readPage() } catch {
+                    return shard.logger.error(
+                        "the requests that \(address) remembers cannot be read: \(error)")
+                }
+                guard deduplication.unreadFrom == nil else { return readOn() }
+                // The request that woke the actor could forget nothing, and may be the only one.
+                commit.add(deduplication.sweep(now.rawValue).map(TurnOperation.init))
+            }
+        }
+    }
+}

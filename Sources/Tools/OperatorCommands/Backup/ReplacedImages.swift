@@ -1,0 +1,50 @@
+import ByteCoding
+import DurableFiles
+import Foundation
+import Identifiers
+import PartitionStore
+
+/// What restores have replaced of one actor: numbered files in `replaced/`, of which none is overwritten.
+struct ReplacedImages {
+    /// A restore that has kept the actor and not ended. Its repetition must not keep what it has made itself.
+    struct Unfinished: Codable {
+        var isUndo: Bool
+        var staysParked: Bool
+    }
+
+    private let directory: String
+    private let stem: String
+
+    init(of address: ActorAddress, inCluster cluster: String, _ folder: BackupFolder) {
+        directory = folder.path + "/replaced"
+        stem = directory + "/" + String(XXH64.hash(Array("\(cluster)/\(address)".utf8)), radix: 16)
+    }
+
+    private func path(_ number: Int) -> String { "\(stem)-\(number).actor" }
+    private var marker: String { stem + ".unfinished" }
+    private var count: Int { (0...).first { !DurableFile.exists(path($0 + 1)) } ?? 0 }
+
+    var unfinished: Unfinished? {
+        FileManager.default.contents(atPath: marker).flatMap {
+            try? JSONDecoder().decode(Unfinished.self, from: $0)
+        }
+    }
+
+    /// The path of what the last restore has replaced.
+    var imageToUndo: String? {
+        let number = count - (unfinished?.isUndo == true ? 1 : 0)
+        return number > 0 ? path(number) : nil
+    }
+
+    func keep(_ image: ActorImage, _ restore: Unfinished) throws(OperatorFailure) {
+        do {
+            try DurableFile.createDirectory(directory)
+            try DurableFile.replace(path(count + 1), with: image.encoded())
+            try DurableFile.replace(marker, with: Array(JSONEncoder().encode(restore)))
+        } catch { throw .ended("nothing was restored, because it could not be undone: \(error)") }
+    }
+
+    func finish() throws(OperatorFailure) {
+        do { try DurableFile.remove(marker) } catch { throw .ended("\(error)") }
+    }
+}

@@ -1,0 +1,75 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Identifiers
+import Logging
+import Synchronization
+import WorkflowTrials
+
+/// Replies and events in the order in which they came.
+final class HeldArrivals: Sendable {
+    private let live = Mutex<[String]>([])
+    func note(_ text: String) { live.withLock { $0.append(text) } }
+    var all: [String] { live.withLock { $0 } }
+}
+
+/// A host on a store that can be held back.
+struct HeldHost: Sendable {
+    let store = HeldStore()
+    let clock = ManualClock()
+    let host: ActorHost
+    let arrivals = HeldArrivals()
+    let address: ActorAddress
+
+    init(
+        idle: Duration = .seconds(1_000_000_000), liveActorsMax: Int = 50_000,
+        _ script: @escaping LabActor.Script = { _, _ in }
+    ) throws {
+        var logger = Logger(label: "held")
+        logger.logLevel = .critical
+        address = try Self.address("a")
+        var settings = HostSettings(shards: 1, liveActorsMax: liveActorsMax, idleOverride: idle)
+        settings.observingPause = .zero
+        host = ActorHost(
+            kinds: try RegistryReader.kinds(of: Lab(EffectLog(), script)), store: store, clock: clock,
+            settings: settings, logger: logger
+        ) { _ in }
+        clock.onAdvance { [host] in host.clockMoved() }
+    }
+
+    static func address(_ key: String) throws -> ActorAddress {
+        ActorAddress(kind: try ActorKind("lab"), key: try ActorKey([key]))
+    }
+
+    @discardableResult
+    func submit(
+        _ name: String, _ operation: ActorRequest.Operation, key: String = "a",
+        as identity: RequestIdentity? = nil, timeLeftMillis: UInt64? = nil
+    ) throws -> RequestToken {
+        let request = ActorRequest(
+            target: try Self.address(key), operation: operation, identity: identity,
+            timeLeftMillis: timeLeftMillis)
+        return host.submit(request) { [arrivals] result in
+            switch result {
+            case .success(.output(let output)): arrivals.note("\(name): \(output.text)")
+            case .success(.document(let text)), .success(.created(_, let text)):
+                let state =
+                    text.text.contains(#""count":"#)
+                    ? text.text.split(separator: #""count":"#)[1].prefix(1) : ""
+                arrivals.note("\(name): \(state)")
+            case .success(let reply): arrivals.note("\(name): \(reply)")
+            case .failure(let error): arrivals.note("\(name): \(error.group).\(error.code)")
+            }
+        }
+    }
+
+    /// Lets the host do what it can.
+    func settle() async { for _ in 0..<20 { await host.ready() } }
+
+    /// Waits until that many have arrived.
+    func arrivals(_ count: Int) async -> [String] {
+        for _ in 0..<100_000 where arrivals.all.count < count { await Task.yield() }
+        await settle()
+        return arrivals.all
+    }
+}

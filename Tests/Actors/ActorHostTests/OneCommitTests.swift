@@ -1,0 +1,58 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Testing
+import WorkflowTrials
+
+@Suite("A message, its turn and its answer in one commit")
+struct OneCommitTests {
+    @Test(
+        "W4 R17: the code goes on before the commit; no reply, event or effect does",
+        arguments: [false, true])
+    func nothingLeavesEarly(hasStep: Bool) async throws {
+        let inside = HeldArrivals()
+        let node = try HeldHost { workflow, _ in
+            let message = try await workflow.next("wait", from: \.asks)
+            try await workflow.turn("count") { turn in
+                turn.state.count += 1
+                turn.broadcast(\.changed, 1)
+            }
+            inside.note("turned")
+            if hasStep { try await workflow.step("outside") { inside.note("effect") } }
+            try await message.complete(message.body)
+        }
+        _ = try node.host.subscribe(to: "changed", of: node.address) { _ in node.arrivals.note("event") }
+        try node.submit("created", .getOrCreate(input: nil))
+        _ = await node.arrivals(1)
+        node.store.holdDurable()
+        try node.submit("asked", .request(queue: "asks", body: Payload(#""x""#), timeoutMillis: nil))
+        await node.settle()
+        try node.submit("read", .action("count", input: .null))
+        await node.settle()
+        #expect(inside.all == ["turned"] && node.arrivals.all.count == 1)
+        // The records of the message, of the turn and of the answer all wait for the same sync.
+        #expect(node.store.waiting == (hasStep ? 2 : 3))
+        node.store.releaseDurable(hasStep ? nil : 3)
+        #expect(await node.arrivals(4).count == 4)
+        #expect(inside.all.contains("effect") == hasStep)
+        node.store.releaseDurable()
+        try await node.host.stop()
+    }
+
+    @Test("I18: a loop of turns does not run away from the disk")
+    func theLeadIsBounded() async throws {
+        let inside = HeldArrivals()
+        let node = try HeldHost { workflow, _ in
+            _ = try await workflow.next("wait", from: \.jobs)
+            for number in 0..<100 { try await workflow.turn("t\(number)") { _ in inside.note("turn") } }
+        }
+        try node.submit("created", .getOrCreate(input: nil))
+        _ = await node.arrivals(1)
+        node.store.holdDurable()
+        try node.submit("sent", .send(queue: "jobs", body: Payload(#""x""#)))
+        await node.settle()
+        #expect(inside.all.count == 4)
+        node.store.releaseDurable()
+        try await node.host.stop()
+    }
+}
