@@ -13,7 +13,6 @@ import TimeAndChance
 /// The connection proves which node asks, so a member gets a certificate for itself only. It runs apart from
 /// the loop of the mesh because it waits for the disk.
 actor CertificateRenewal {
-    private static let version: UInt8 = 1
     private static let pauseMax = Duration.seconds(3_600)
 
     private let directory: MemberDirectory
@@ -62,12 +61,13 @@ actor CertificateRenewal {
 
     func received(_ frame: Frame, from node: NodeID) async {
         do {
-            var reader = ByteReader(frame.payload)
-            guard task != nil, maps.map?[node] != nil, try reader.byte() == Self.version else { return }
-            guard frame.kind == ClusterFrames.renewal else {
-                return try await take(Certificate(der: reader.blob()), Certificate(der: reader.blob()))
+            guard task != nil, maps.map?[node] != nil else { return }
+            let isRequest = frame.kind == ClusterFrames.renewal
+            let parts = try RenewalFrame.decode(frame.payload, count: isRequest ? 1 : 2)
+            guard isRequest else {
+                return try await take(Certificate(der: parts[0]), Certificate(der: parts[1]))
             }
-            let request = CertificateRequest(der: try reader.blob())
+            let request = CertificateRequest(der: parts[0])
             guard let issued = try directory.renewCertificate(of: node, request, at: now) else { return }
             await send(ClusterFrames.renewalAnswer, [issued.certificate.der, issued.authority.der], to: node)
         } catch { logger.error("a renewal of a certificate with node \(node.rawValue) failed: \(error)") }
@@ -83,10 +83,7 @@ actor CertificateRenewal {
     }
 
     private func send(_ kind: FrameKind, _ parts: [[UInt8]], to node: NodeID) async {
-        var writer = ByteWriter()
-        writer.byte(Self.version)
-        for part in parts { writer.blob(part) }
         // A release that does not know the frame ends the connection: on this lane that costs least.
-        _ = await transport.send(Frame(kind, writer.bytes), to: node, on: .bulk)
+        _ = await transport.send(Frame(kind, RenewalFrame.encode(parts)), to: node, on: .bulk)
     }
 }

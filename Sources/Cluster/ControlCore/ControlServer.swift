@@ -40,6 +40,8 @@ public struct ControlServer: Sendable {
 
     public private(set) var raft: Raft
     public private(set) var state: ClusterState
+    /// false takes the rule away, for simulations.
+    package var checksSenders = true
     private var log = MapLog()
     private var nextToken: UInt64 = 1
     private var pending: [UInt64: (peer: ControlPeer, id: UInt64)] = [:]
@@ -149,7 +151,7 @@ public struct ControlServer: Sendable {
     /// A node that is refused asks again: a leader may not have applied yet what the node has acted on.
     private func isBelieved(_ request: ControlRequest, from peer: ControlPeer) -> Bool {
         let sender = NodeID(rawValue: peer.rawValue)
-        guard sender != raft.id.node, let map = state.map else { return true }
+        guard checksSenders, sender != raft.id.node, let map = state.map else { return true }
         guard case .commands(let commands) = request.body else { return false }
         return commands.allSatisfy { $0.mayCome(from: sender, in: map) }
     }

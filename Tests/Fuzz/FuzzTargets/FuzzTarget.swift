@@ -30,7 +30,7 @@ public struct FuzzTarget: Sendable {
         .requestIdentity,
         .replyRecord,
         .actorMessage, .messageBatch, .batchResult, .messageStreams, .undeliveredMessage,
-        .batchHeader, .controlEntry, .witness, .actorImage, .identityFile, .keyCoding, .logScan,
+        .batchHeader, .controlEntry, .witness, .actorImage, .renewal, .identityFile, .keyCoding, .logScan,
         .jsonValue, .cbor, .jsonObject, .httpRoute, .knownActor, .messageAssembly, .operatorDocuments,
         .routingMap,
         .clusterEntry, .clusterState, .mapUpdate, .handovers, .raftMessage, .raftDisk,

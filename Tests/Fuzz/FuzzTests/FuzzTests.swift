@@ -89,6 +89,8 @@ struct FuzzTests {
         "PartitionStore/Formats/ControlEntry": "ControlEntry",
         "PartitionStore/Formats/IdentityFile": "IdentityFile",
         "PartitionStore/Formats/KeyCoding": "KeyCoding",
+        "ClusterHost/RenewalFrame": "RenewalFrame",
+        "PartitionStore/Formats/ActorImage": "ActorImage",
         "PartitionStore/Formats/Witness": "Witness",
         // They read rows and records that were proven before.
         "StoreInMemory/MemoryStore": "JournalRecord",

@@ -136,7 +136,9 @@ private struct NaiveTables {
             #expect(actor.address == expected.address)
             #expect(actor.state == expected.fields[.state])
             #expect(actor.run == expected.fields[.run])
-            #expect(actor.input == expected.fields[.input])
+            // An empty input is none: a restore has no other way to remove one.
+            let input = expected.fields[.input]
+            #expect(actor.input == (input?.isEmpty == true ? nil : input))
             #expect(actor.wakeAt == expected.wake)
         }
         for id in 0...file.applied.position.rawValue {
