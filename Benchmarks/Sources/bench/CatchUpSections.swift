@@ -5,7 +5,7 @@ import Foundation
 /// lacks.
 extension Sections {
     @Sendable static func catchUp() async throws -> [Figure] {
-        let bytes = (environment("BENCH_CATCHUP_MB") ?? 128) << 20
+        let bytes = (Bench.setting("BENCH_CATCHUP_MB") ?? 128) << 20
         let log = try catchUp(bytes, losesDisk: false)
         let snapshots = try catchUp(bytes, losesDisk: true)
         return log + snapshots
@@ -51,11 +51,11 @@ extension Sections {
                 limitName: "written and synced to the disk, MB/s",
                 target: ">= \(losesDisk ? 250 : 100) or the disk",
                 reached: rate >= limit),
-            plain("  until every partition has its copies", seconds, "s"),
-            plain("  sent", Double(used.meshBytes) / 1_000_000, "MB"),
+            Figure("  until every partition has its copies", seconds, "s"),
+            Figure("  sent", Double(used.meshBytes) / 1_000_000, "MB"),
         ]
         for (part, micros) in used.times.shares where micros > 0 {
-            figures.append(plain("  CPU of the sender, \(part)", micros / 1_000_000, "s"))
+            figures.append(Figure("  CPU of the sender, \(part)", micros / 1_000_000, "s"))
         }
         return figures
     }

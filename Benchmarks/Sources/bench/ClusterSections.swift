@@ -11,7 +11,7 @@ extension Sections {
     }
 
     private static func parallelRuns(_ cluster: BenchCluster) throws -> [Figure] {
-        let (runs, rounds) = (1_000, environment("BENCH_ROUNDS") ?? 20)
+        let (runs, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 20)
         for round in 0..<3 { _ = try timedRound(cluster, "w\(round)-", runs) }
         let before = try cluster.figures()
         let rates = try (0..<rounds).map {
@@ -26,21 +26,21 @@ extension Sections {
                 name: "replicated durable steps/s, 1,000 runs of 10", value: median, unit: "steps/s",
                 limit: 1_000_000 / raw * 256, limitName: "2 x 256 steps per raw 64 KiB commit",
                 target: ">= 110,000", reached: median >= 110_000),
-            plain("  best of \(rounds) rounds", rates.max() ?? 0, "steps/s"),
-            plain("  steps per fsync", steps / Double(max(1, used.journalCommits)), "steps"),
+            Figure("  best of \(rounds) rounds", rates.max() ?? 0, "steps/s"),
+            Figure("  steps per fsync", steps / Double(max(1, used.journalCommits)), "steps"),
             Figure(
                 name: "  bytes between nodes a step", value: Double(used.meshBytes) / steps, unit: "bytes",
                 limit: Double(used.recordBytes) / steps, limitName: "of records a step", target: "-",
                 reached: true),
         ]
         for (name, micros) in used.times.shares {
-            figures.append(plain("  CPU a step, \(name)", micros / steps, "us"))
+            figures.append(Figure("  CPU a step, \(name)", micros / steps, "us"))
         }
         return figures
     }
 
     private static func pacedRuns(_ cluster: BenchCluster) throws -> [Figure] {
-        let (perSecond, seconds) = (100.0, Double(environment("BENCH_PACED_SECONDS") ?? 20))
+        let (perSecond, seconds) = (100.0, Double(Bench.setting("BENCH_PACED_SECONDS") ?? 20))
         let nodes = Double(cluster.members.count)
         let answers = try cluster.tellAll { index in
             .paced(
@@ -59,7 +59,7 @@ extension Sections {
                 name: "run of three steps at 100 runs/s, p50", value: percentile(0.5), unit: "ms",
                 limit: raw, limitName: "one raw SQLite commit, ms", target: "<= 10 ms",
                 reached: percentile(0.5) <= 10),
-            plain("  p99", percentile(0.99), "ms"),
+            Figure("  p99", percentile(0.99), "ms"),
         ]
     }
 
@@ -77,14 +77,5 @@ extension Sections {
             Thread.sleep(forTimeInterval: 0.002)
         }
         return (ContinuousClock.now - began).inSeconds
-    }
-
-    static func plain(_ name: String, _ value: Double, _ unit: String) -> Figure {
-        Figure(
-            name: name, value: value, unit: unit, limit: nil, limitName: nil, target: "-", reached: true)
-    }
-
-    static func environment(_ name: String) -> Int? {
-        ProcessInfo.processInfo.environment[name].flatMap { Int($0) }
     }
 }

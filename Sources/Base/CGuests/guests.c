@@ -256,6 +256,7 @@ void apus_guest_keep_reserve(struct apus_guest_thread *thread) {
 }
 
 void apus_guest_retire(struct apus_guest_thread *thread) {
+    apus_guest_here = NULL;
     if (thread->signal_stack != NULL) {
         stack_t none = {.ss_flags = SS_DISABLE};
         sigaltstack(&none, NULL);
@@ -266,6 +267,10 @@ void apus_guest_retire(struct apus_guest_thread *thread) {
     // Its stack becomes another thread's.
     mprotect((void *)thread->reserve_low, thread->stack_low - thread->reserve_low, PROT_READ | PROT_WRITE);
     thread->reserve_low = 0;
+}
+
+void apus_guest_free(struct apus_guest_thread *thread) {
+    free(thread);
 }
 
 /// Part of Swift's runtime; NULL in a program without it.

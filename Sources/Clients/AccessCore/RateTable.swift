@@ -19,13 +19,20 @@ public struct RateTable<Key: Hashable & Sendable>: Sendable {
     ///   - now: in nanoseconds since any fixed moment.
     /// - Returns: false if it is too often.
     public mutating func take(_ key: Key, rate: Int, now: UInt64) -> Bool {
-        let next = max(expected[key] ?? 0, now) + Self.second / UInt64(max(1, rate))
-        guard next <= now + Self.second else { return false }
+        guard let next = next(key, rate: rate, now: now) else { return false }
         if expected.count >= entriesMax, expected[key] == nil {
             expected = expected.filter { $0.value > now }
             if expected.count >= entriesMax { expected = [:] }
         }
         expected[key] = next
         return true
+    }
+
+    /// What `take` would answer.
+    public func allows(_ key: Key, rate: Int, now: UInt64) -> Bool { next(key, rate: rate, now: now) != nil }
+
+    private func next(_ key: Key, rate: Int, now: UInt64) -> UInt64? {
+        let next = max(expected[key] ?? 0, now) + Self.second / UInt64(max(1, rate))
+        return next <= now + Self.second ? next : nil
     }
 }

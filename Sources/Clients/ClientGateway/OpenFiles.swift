@@ -18,11 +18,11 @@ enum OpenFiles {
         let resource = RLIMIT_NOFILE
         #endif
         guard getrlimit(resource, &limit) == 0 else { return 1024 }
-        if limit.rlim_cur < limit.rlim_max {
-            var raised = limit
-            // More than a million descriptors make some systems refuse the call.
-            raised.rlim_cur = min(limit.rlim_max, 1 << 20)
-            if setrlimit(resource, &raised) == 0 { limit = raised }
+        // Some systems refuse less than their hard limit says, such as macOS above `kern.maxfilesperproc`.
+        var raised = limit
+        raised.rlim_cur = min(limit.rlim_max, 1 << 20)
+        while raised.rlim_cur > limit.rlim_cur {
+            if setrlimit(resource, &raised) == 0 { limit = raised } else { raised.rlim_cur /= 2 }
         }
         return Int(clamping: limit.rlim_cur)
     }

@@ -251,3 +251,9 @@ public struct SteeringOutcome: Hashable, Sendable {
         self.init(changed: changed, detail: detail)
     }
 }
+
+extension Steering {
+    /// How the reason of a parking begins while pieces of a restore are missing, and after the last one.
+    package static let halfRestored = "its restore has not ended: "
+    package static let restored = "it is restored and not released: "
+}

@@ -249,7 +249,12 @@ public final class PartitionStore: Sendable {
     public func survey(
         _ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void
     ) throws(StoreError) {
-        try read(partition) { (file) throws(StoreError) in try file.survey(visit) }
+        var next: SurveyPage.Cursor? = .init()
+        while let cursor = next {
+            let page = try read(partition) { (file) throws(StoreError) in try file.survey(from: cursor) }
+            for (kind, value) in page?.values ?? [] { visit(kind, value) }
+            next = page?.next
+        }
     }
 
     private func read<Result: Sendable>(

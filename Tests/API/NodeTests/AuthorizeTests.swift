@@ -8,7 +8,10 @@ import Logging
 import NIOHTTP1
 import NodeAssembly
 import OperatorCommands
+import Synchronization
 import Testing
+
+private let questions = Atomic(0)
 
 private struct Diary: DurableActor {
     struct State: DurableState { var count = 0 }
@@ -25,6 +28,7 @@ private struct Diary: DurableActor {
         switch request.key.parts[0] {
         case "trap": return request.key.parts[1].isEmpty
         case "slow": return sleep(5) == 0
+        case "counted": return questions.add(1, ordering: .relaxed).newValue > 0
         case "echo": throw ActorError("seen", "\(request.operation)")
         case let owner: return owner == caller.name
         }
@@ -62,12 +66,15 @@ struct AuthorizeTests {
         }
     }
 
-    private func withLab(_ body: (Lab) async throws -> Void) async throws {
+    private func withLab(
+        rate: Int? = nil, actorRate: Int? = nil, _ body: (Lab) async throws -> Void
+    ) async throws {
         struct Made: Decodable { var token: String }
         var configuration = NodeConfiguration(
             dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
         var lab = Lab(port: 0)
+        (configuration.gateway.access.callerRate, configuration.gateway.access.actorRate) = (rate, actorRate)
         try configuration.gateway.access.require(operatorToken: #require(lab.tokens["operator"]))
         let node = try await Node.start(
             House(), configuration: configuration,
@@ -108,6 +115,30 @@ struct AuthorizeTests {
             for (query, code) in [("", "forbidden"), ("?kind=diary", "forbidden"), ("?kind=porch", nil)] {
                 #expect(try await lab.refusal("bob", .GET, query)?.code == code)
             }
+        }
+    }
+
+    @Test func aCallerPastTheLimitIsNotAskedAbout() async throws {
+        try await withLab(rate: 1) { (lab) async throws in
+            var codes: [String?] = []
+            while codes.count(where: { $0 != nil }) < 10 {
+                codes.append(try await lab.refusal("bob", .PUT, "/diary/counted")?.code)
+            }
+            let asked = questions.load(ordering: .relaxed)
+            #expect(Set(codes) == [nil, "limited"] && asked == codes.count - 10)
+        }
+    }
+
+    @Test func theLimitOfAnActorCountsNeitherRefusalsNorOtherActors() async throws {
+        try await withLab(actorRate: 1) { (lab) async throws in
+            #expect(try await lab.refusal("bob", .PUT, "/diary/ann")?.code == "forbidden")
+            var refusal = try await lab.refusal("ann", .PUT, "/diary/ann")
+            #expect(refusal == nil)
+            for _ in 0..<100 where refusal == nil {
+                refusal = try await lab.refusal("ann", .PUT, "/diary/ann")
+            }
+            #expect(refusal?.httpStatus == 429)
+            #expect(try await lab.refusal("ann", .PUT, "/porch/ann") == nil)
         }
     }
 

@@ -1,6 +1,7 @@
 import ByteCoding
 import Foundation
 import Identifiers
+import SQLiteDriver
 import Testing
 
 @testable import PartitionStore
@@ -182,6 +183,57 @@ import Testing
             }
             try again.close()
         }
+    }
+
+    @Test(.timeLimit(.minutes(1))) func `Tables that another program has open wait, and the others go on`()
+        throws
+    {
+        let scratch = Scratch()
+        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        (configuration.openTablesMax, configuration.applyInterval) = (1, .milliseconds(5))
+        let (store, listener) = (try PartitionStore.open(configuration), Listener())
+        listener.start(store) { store.commit($0) }
+        var logs = [0, 1].map { LogMaker($0, end: .empty) }
+        func write(_ index: Int, _ key: String) -> SealedRecord {
+            let record = logs[index].turn(nil, .create(address("A", key), time: 1))
+            store.append([record])
+            listener.waitUntilDurable(record)
+            return record
+        }
+        for index in [0, 1] { listener.waitUntilApplied(write(index, "a")) }
+        var shell: Connection? = try Connection(path: scratch.sub("data/parts/0000/state.db"), create: false)
+        try shell?.execute("SELECT * FROM actor")
+        let waiting = write(0, "b")
+        listener.waitUntilApplied(write(1, "b"))
+        withExtendedLifetime(shell) {
+            #expect(store.appliedPosition(of: waiting.partition) < waiting.position)
+        }
+        shell = nil
+        listener.waitUntilApplied(waiting)
+        try store.close()
+    }
+
+    @Test func `A survey shows everything once, and holds no lock meanwhile`() throws {
+        let scratch = Scratch()
+        let (store, listener) = (try PartitionStore.open(.test(scratch.sub("data"))), Listener())
+        listener.start(store) { store.commit($0) }
+        var log = LogMaker(0, end: .empty)
+        var records = (0..<600).map { log.turn(nil, .create(address("A", "\($0)"), time: 1)) }
+        let bodies = (0..<900).map { TurnOperation.itemID($0) }
+        for (index, body) in bodies.enumerated() {
+            records.append(log.turn([1, 256, 600][index / 300], .put(.message, id: body, body)))
+        }
+        store.append(records)
+        listener.waitUntilDurable(records[1_499])
+        store.requestApply([log.partition])
+        listener.waitUntilApplied(records[1_499])
+        var (runs, messages) = (0, [[UInt8]]())
+        try store.survey(log.partition) { _, value in
+            if case .message(let body) = value { messages.append(body) } else { runs += 1 }
+            #expect((try? store.actor(ActorID(rawValue: 1), in: log.partition)) != nil)
+        }
+        #expect(runs == 600 && messages == bodies)
+        try store.close()
     }
 
     @Test(.timeLimit(.minutes(1))) func `Tables that nobody uses are closed, and opened when they are`()

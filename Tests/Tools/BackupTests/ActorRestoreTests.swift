@@ -26,6 +26,7 @@ private struct Ledger: DurableActor {
                 _ = try turn.db.execute("INSERT INTO entry VALUES(randomblob(\(entry.body)))")
             }
             if entry.body == 0 { _ = try await loop.next("hold", from: \.unread) }
+            if entry.body == 1 { for name in ["a", "b"] { _ = try await loop.next(name, from: \.unread) } }
             try await entry.complete(name)
         }
     }
@@ -160,6 +161,34 @@ final class ActorRestoreTests {
             try await self.restore.apply(broken, from: "before", isUndo: true)
         }
         _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
+        #expect(try await notes() == 2)
+        try await node.stop()
+    }
+
+    @Test func aLaterMessageThatWasDoneWithDoesNotComeAgain() async throws {
+        try await ask(.send(queue: "entries", body: Payload("1")))
+        while try await notes() != 1 { await Task.yield() }
+        let image = try await backUp()
+        try await ask(.send(queue: "unread", body: Payload("1")))
+        while try await backUp().items.contains(where: { $0.space == .message }) {}
+        try await ask(.steer(Steering(.park(reason: "wrong"))))
+        #expect(try await restore.apply(image, from: "then"))
+        #expect(try await backUp().items.count { $0.space == .message } == 0)
+        try await node.stop()
+    }
+
+    @Test func aRestoreThatWasGivenUpDoesNotCostTheNextOneItsUndo() async throws {
+        try await enter()
+        let image = try await backUp()
+        var broken = image
+        broken.head?.state = []
+        await #expect(throws: OperatorFailure.self) { try await self.restore.apply(broken, from: "then") }
+        try await ask(.steer(Steering(.release)))
+        try await enter()
+        try await ask(.steer(Steering(.park(reason: "wrong"))))
+        #expect(try await restore.apply(image, from: "then"))
+        _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
+        try await ask(.steer(Steering(.release)))
         #expect(try await notes() == 2)
         try await node.stop()
     }

@@ -27,8 +27,10 @@ package final class Authorizer: Sendable {
 
     private final class Worker: Sendable {
         let parker = Parker()
-        /// The description of the thread, which is never freed.
+        /// The description of the thread. A thread that is lost keeps its worker.
         let thread = Atomic<UInt>(0)
+
+        deinit { apus_guest_free(.init(bitPattern: thread.load(ordering: .acquiring))) }
 
         var trap: Trap? {
             UnsafeMutablePointer<apus_guest_thread>(bitPattern: thread.load(ordering: .acquiring))

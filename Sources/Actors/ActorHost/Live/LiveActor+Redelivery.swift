@@ -42,14 +42,25 @@ extension LiveActor {
     }
 
     /// Puts back what branches have taken that are given up, as if they had not (W42).
-    func takeBack(from scopes: [WorkflowCore.Node]) -> [TurnOperation] {
+    /// - Parameter isWanted: which of them.
+    func takeBack(
+        from scopes: [WorkflowCore.Node], where isWanted: (TakenMessage) -> Bool = { _ in true }
+    ) -> [TurnOperation] {
         scopes.flatMap(run.history.takenMessages).flatMap { next, index, message -> [TurnOperation] in
+            guard isWanted(message) else { return [] }
             guard let place = completionPlace(next, index), place.recorded == nil else { return [] }
             return [
                 entry(.completion(message: message.number), at: place.node),
                 putBack(message, after: .zero, delivery: message.delivery),
             ]
         }
+    }
+
+    /// Whether somebody waits for the message's completion, or its queue has rules for a failure.
+    func staysOpen(_ message: TakenMessage) -> Bool {
+        let queue = kind.queues[message.queue]
+        return message.requester != nil || queue?.isCompletable ?? false || queue?.rules.attempts ?? 1 > 1
+            || queue?.rules.deadLetter != nil
     }
 
     /// What becomes of messages that a scope has taken and not completed (W34). On a replay it has been done.
@@ -59,12 +70,8 @@ extension LiveActor {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (next, index, message) in run.history.takenMessages(in: scope) {
-            let declaration = kind.queues[message.queue]
-            let rules = declaration?.rules
-            guard
-                message.requester != nil || declaration?.isCompletable ?? false || rules?.attempts ?? 1 > 1
-                    || rules?.deadLetter != nil
-            else { continue }
+            guard staysOpen(message) else { continue }
+            let rules = kind.queues[message.queue]?.rules
             guard let place = completionPlace(next, index), place.recorded == nil else { continue }
             operations.append(entry(.completion(message: message.number), at: place.node))
             if mayRedeliver, let rules, message.delivery < UInt64(rules.attempts) {

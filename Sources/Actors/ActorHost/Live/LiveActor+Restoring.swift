@@ -11,14 +11,12 @@ import WorkflowCore
 /// Puts an image into the place of what a parked actor has, a piece in each record. The reason of the parking
 /// says that pieces are missing, so no code sees half an actor, also after a crash.
 extension LiveActor {
-    private static let halfRestored = "its restore has not ended: "
-
     private func parking(restoring source: String) -> Parking {
-        Parking(cause: .byHand, reason: Self.halfRestored + source.prefix(100), since: now.rawValue)
+        Parking(cause: .byHand, reason: Steering.halfRestored + source.prefix(100), since: now.rawValue)
     }
 
     func refuseIfHalfRestored() throws(ActorError) {
-        guard run.record.parking?.reason.hasPrefix(Self.halfRestored) == true else { return }
+        guard run.record.parking?.reason.hasPrefix(Steering.halfRestored) == true else { return }
         throw ActorError(
             "half_restored", "\(address) is half restored: repeat `apus actors restore`", group: "actor")
     }
@@ -58,7 +56,9 @@ extension LiveActor {
         }
         var operations = try piece.head.map(replace) ?? []
         operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
-        run.record.parking = piece.isLast ? Self.parking(by: steering, at: now) : parking
+        let whole = Parking(
+            cause: .byHand, reason: Steering.restored + source.prefix(100), since: now.rawValue)
+        run.record.parking = piece.isLast ? whole : parking
         (run.isChanged, refusal) = (true, .parked(address, parking))
         if piece.isLast {
             let (memory, tell) = note(steering, request, "the actor is restored from \(source)")
@@ -80,7 +80,7 @@ extension LiveActor {
         let origin = restored.life.origin ?? head.id.rawValue
         restored.life.origin = origin == id.rawValue ? nil : origin
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
-        let returned = run.record.status.hasEnded ? [] : takeBack(from: scopesUnderWay)
+        let returned = run.record.status.hasEnded ? [] : takeBack(from: scopesUnderWay, where: staysOpen)
         run.record = restored
         let deletions = ActorImage.spaces.map { space -> TurnOperation in
             let last =

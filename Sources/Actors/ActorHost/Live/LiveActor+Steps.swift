@@ -291,7 +291,11 @@ extension LiveActor {
                 step "\(run.history.path(of: step.node))" of \(address) has failed \(progress.attempts) \
                 times and is tried again in \(delay): \(last.failure.type): \(last.failure.message)\
                 \(others > 0 ? " (and \(others) more failures of steps since the last such line)" : "")
-                """)
+                """,
+                metadata: [
+                    "actor": "\(address)", "step": "\(run.history.path(of: step.node))",
+                    "attempt": "\(progress.attempts)",
+                ])
         }
     }
 

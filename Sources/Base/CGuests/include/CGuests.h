@@ -49,6 +49,9 @@ void apus_guest_keep_reserve(struct apus_guest_thread *thread);
 /// The calling thread is about to end.
 void apus_guest_retire(struct apus_guest_thread *thread);
 
+/// Frees the description of a retired thread, which nobody reads any more.
+void apus_guest_free(struct apus_guest_thread *thread);
+
 extern __thread struct apus_guest_thread *apus_guest_here __attribute__((tls_model("initial-exec")));
 
 /// What `apus_guest_register` has returned for the calling thread; NULL: it was not called.

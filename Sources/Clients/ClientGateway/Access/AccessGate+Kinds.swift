@@ -23,6 +23,11 @@ extension AccessGate {
             !caller.isAboveKinds(for: scope), caller.may(scope, at: actor)
         else { return false }
         let reply = reply()
+        // Or a caller past the limit would still keep the kind's one thread from all others.
+        guard !isLimited(caller, pass) else {
+            reply(.refused(.limited))
+            return true
+        }
         authorizer(caller, AccessRequest(key: actor.key, operation: operation)) {
             reply($0.map(KindVerdict.refused) ?? .allowed)
         }

@@ -63,10 +63,20 @@ final class AccessGate: Sendable {
         try admit(pass, for: event == ClientWire.changes ? .read : .call, at: actor, verdict: verdict)
     }
 
-    private func count(_ caller: Caller, _ pass: AccessPass) throws(ActorError) {
-        guard let rate = caller.rate ?? policy.callerRate, !caller.isOperator else { return }
+    /// Whether `admit` would refuse a caller for coming too often.
+    func isLimited(_ caller: Caller, _ pass: AccessPass) -> Bool {
+        guard let (key, rate) = limit(of: caller, pass) else { return false }
+        return !callers.withLock { $0.allows(key, rate: rate, now: NIODeadline.now().uptimeNanoseconds) }
+    }
+
+    private func limit(of caller: Caller, _ pass: AccessPass) -> (key: [UInt8], rate: Int)? {
+        guard let rate = caller.rate ?? policy.callerRate, !caller.isOperator else { return nil }
         // Where nobody is asked for a token, anybody can make up another one each time.
-        let key = policy.operatorDigest == nil ? pass.address : pass.digest ?? pass.address
+        return (policy.operatorDigest == nil ? pass.address : pass.digest ?? pass.address, rate)
+    }
+
+    private func count(_ caller: Caller, _ pass: AccessPass) throws(ActorError) {
+        guard let (key, rate) = limit(of: caller, pass) else { return }
         let now = NIODeadline.now().uptimeNanoseconds
         guard callers.withLock({ $0.take(key, rate: rate, now: now) }) else { throw .limited }
     }

@@ -139,11 +139,7 @@ final class Lane: Sendable {
         work.withLock { $0?.onCommit = onCommit }
     }
 
-    func start() {
-        let thread = Thread { [self] in run() }
-        thread.name = "apus.lane.0"
-        thread.start()
-    }
+    func start() { Thread.detach(named: "apus.lane.0") { [self] in run() } }
 
     /// Ends the thread after everything appended was committed.
     func requestStop() {

@@ -117,11 +117,7 @@ final class Applier: Sendable {
 
     // MARK: The apply thread
 
-    func start() {
-        let thread = Thread { [self] in run() }
-        thread.name = "apus.apply"
-        thread.start()
-    }
+    func start() { Thread.detach(named: "apus.apply") { [self] in run() } }
 
     /// Ends the thread after everything committed was applied.
     func requestStop() {
@@ -159,21 +155,23 @@ final class Applier: Sendable {
         let (due, isClosing) = queue.withLock { queue in
             (queue.due(everything: isRound || queue.isClosing), queue.isClosing)
         }
+        var apply = due.apply
         do {
-            try round(apply: due.apply, sync: due.sync)
+            try round(apply: &apply, sync: due.sync)
         } catch {
             stopping.fail(error)
             return .ended
         }
-        if isClosing && due.apply.isEmpty { return .ended }
+        if isClosing && apply.isEmpty { return .ended }
         // Each has a cache and an index of its log; many of them together are worth giving back.
         if isRound, uses.withLock({ tables.closeUnused(&$0) }) >= Self.closedPerTrim {
             apus_allocator_trim()
         }
-        return due.apply.isEmpty ? .idle : .worked
+        return apply.isEmpty ? .idle : .worked
     }
 
-    private func round(apply: [Int], sync: [Int]) throws(StoreError) {
+    /// - Parameter apply: loses the partitions that have to wait.
+    private func round(apply: inout [Int], sync: [Int]) throws(StoreError) {
         let sync = Set(sync)
         var marks: [DurableMark] = []
         for index in apply {
@@ -181,6 +179,12 @@ final class Applier: Sendable {
             if let reset = queue.withLock({ $0.reset(index) }) {
                 try replace(index, reset)
                 marks.append(DurableMark(partition: PartitionID(index), position: reset.mark.position))
+            }
+            // The journal keeps the records for as long as somebody's `sqlite3` has the file open.
+            guard try tables[index].claim() else {
+                queue.withLock { $0.postpone(index) }
+                apply.removeAll { $0 == index }
+                continue
             }
             while true {
                 let records = queue.withLock { $0.take(index, recordsMax: recordsMax) }

@@ -169,6 +169,9 @@ struct ApplyQueue {
         _ = note(index)
     }
 
+    /// What was due could not be applied, and is due in the next round.
+    mutating func postpone(_ index: Int) { _ = note(index) }
+
     /// The next committed records of a partition.
     mutating func take(_ index: Int, recordsMax: Int) -> ArraySlice<SealedRecord> {
         let slot = slots[index]

@@ -59,6 +59,16 @@ final class PartitionTables: Sendable {
         }
     }
 
+    /// Opens the tables if there are any, which locks them.
+    /// - Returns: false if another program has locked them while they were closed.
+    func claim() throws(StoreError) -> Bool {
+        do { _ = try read { _ in true } } catch {
+            guard case .locked = error else { throw error }
+            return false
+        }
+        return true
+    }
+
     /// Applies records that follow what was applied, and makes the tables if need be.
     /// - Parameter template: the bytes of an empty file.
     /// - Returns: the bytes in the write-ahead log.

@@ -1,17 +1,51 @@
 import ByteCoding
 import SQLiteDriver
 
+/// A bounded part of a survey, so that readers and the applier get the tables in between.
+struct SurveyPage: Sendable {
+    struct Cursor: Sendable {
+        var actor = Int64.min
+        /// The last message that was shown of that actor; nil: its run comes first.
+        var message: [UInt8]?
+    }
+
+    var values: [(kind: String, value: SurveyedValue)] = []
+    /// nil at the end.
+    var next: Cursor?
+    fileprivate var bytes = 0
+    fileprivate var isFull: Bool { values.count >= 256 || bytes >= 1 << 20 }
+}
+
 extension StateFile {
-    /// Shows the run of each actor and each waiting message, one at a time.
-    func survey(_ visit: (_ kind: String, SurveyedValue) -> Void) throws(StoreError) {
+    /// Reads runs and waiting messages, and no histories.
+    func survey(from cursor: SurveyPage.Cursor) throws(StoreError) -> SurveyPage {
         try attempt { () throws(SQLiteError) in
-            let runs = try connection.statement("SELECT kind, run FROM actor")
-            while try runs.step() { visit(runs.text(at: 0), .run(runs.optionalBlob(at: 1))) }
-            // CROSS JOIN fixes the order of the loops: one search for each actor, and no scan of histories.
+            let actors = try connection.statement(
+                "SELECT id, kind, run FROM actor WHERE id >= ?1 ORDER BY id")
             let messages = try connection.statement(
-                "SELECT kind, body FROM actor CROSS JOIN item ON item.actor = actor.id AND space = ?1")
-            try messages.bind(Int64(ItemSpace.message.rawValue), at: 1)
-            while try messages.step() { visit(messages.text(at: 0), .message(messages.blob(at: 1))) }
+                "SELECT id, body FROM item WHERE actor = ?1 AND space = ?2 AND id > ?3 ORDER BY id")
+            defer { for statement in [actors, messages] { statement.reset() } }
+            try actors.bind(cursor.actor, at: 1)
+            var page = SurveyPage()
+            while try actors.step() {
+                let (id, kind) = (actors.integer(at: 0), actors.text(at: 1))
+                guard !page.isFull else { return SurveyPage(values: page.values, next: .init(actor: id)) }
+                let shown = id == cursor.actor ? cursor.message : nil
+                if shown == nil { page.values.append((kind, .run(actors.optionalBlob(at: 2)))) }
+                messages.reset()
+                try messages.bind(id, at: 1)
+                try messages.bind(Int64(ItemSpace.message.rawValue), at: 2)
+                try messages.bind(copying: shown ?? [], at: 3)
+                while try messages.step() {
+                    let body = messages.blob(at: 1)
+                    page.values.append((kind, .message(body)))
+                    page.bytes += body.count
+                    guard page.isFull else { continue }
+                    page.next = .init(actor: id, message: messages.blob(at: 0))
+                    return page
+                }
+            }
+            return page
         }
     }
 }

@@ -121,7 +121,11 @@ struct ActorRestore {
             try replaced.keep(ActorImage(), .init(isUndo: isUndo, staysParked: false))
             return false
         }
-        if !parked.changed, let unfinished = replaced.unfinished { return unfinished.staysParked }
+        // A marker may be from long ago, if somebody has released the actor by hand.
+        let isOwn = [Self.parkingReason, Steering.halfRestored, Steering.restored].contains {
+            parked.detail.contains($0)
+        }
+        if !parked.changed, isOwn, let unfinished = replaced.unfinished { return unfinished.staysParked }
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
         do throws(OperatorFailure) {
             let image = try await currentImage()
@@ -167,6 +171,8 @@ extension ActorImage {
         ]
         if run?.status.hasEnded != true {
             lines.append("its run goes on from there: later steps and messages to other actors happen again")
+            lines.append(
+                "they reuse their idempotency keys, even for new messages, until `apus runs restart`")
         }
         return lines + items.compactMap(\.openCall).map { "its open call of \($0) is made again" }
     }

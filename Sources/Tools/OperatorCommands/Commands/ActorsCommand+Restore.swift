@@ -36,7 +36,7 @@ extension ActorsCommand {
             // The file for --undo holds all of the actor.
             umask(0o077)
             let (address, folder) = (try target.address, BackupFolder(path: from))
-            let person = by ?? ProcessInfo.processInfo.environment["USER"] ?? ""
+            let person = SteeringArguments.person(by)
             try await common.perform { node in
                 let restore = ActorRestore(address: address, node: node, folder: folder, person: person)
                 let name = undo ? nil : try folder.name(at: time.at)

@@ -42,15 +42,20 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             // The files hold everything.
             umask(0o077)
+            var failures = 0
             while true {
                 let begun = ContinuousClock.now
-                do { try await make() } catch {
-                    // A backup that fails now may be possible the next time.
-                    guard every != nil else { throw error }
-                }
-                guard let every else { return }
-                try await Task.sleep(until: begun + .seconds(every.seconds), clock: .continuous)
+                guard let every else { return try await make() }
+                failures = (try? await make()) == nil ? failures + 1 : 0
+                let pause = Self.pause(every: .seconds(every.seconds), failures: failures)
+                try await Task.sleep(until: begun + pause, clock: .continuous)
             }
+        }
+
+        /// From the start of one backup to that of the next. A cluster that is just starting, or fails over,
+        /// does not cost a whole period.
+        static func pause(every period: Duration, failures: Int) -> Duration {
+            failures == 0 ? period : min(period, .seconds(5 << min(failures, 8)))
         }
 
         private func make() async throws {

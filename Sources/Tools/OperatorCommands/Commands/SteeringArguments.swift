@@ -62,12 +62,14 @@ struct SteeringArguments: ParsableArguments {
     }
 
     /// Whoever asks, as it stands in the actor's document.
-    private var person: String { by ?? ProcessInfo.processInfo.environment["USER"] ?? "" }
+    static func person(_ named: String?) -> String {
+        named ?? ProcessInfo.processInfo.environment["USER"] ?? ""
+    }
 
     /// Gives the command to each of the actors, one after the other, and says what came of it.
     /// - Parameter usual: the statuses of actors that many are picked from, unless the arguments name some.
     func steer(_ command: Steering.Command, usual: [String], _ common: CommonOptions) async throws {
-        let steering = Steering(command, by: person)
+        let steering = Steering(command, by: Self.person(by))
         if let actorKind {
             let address = try address(actorKind)
             return try await common.perform { node in
