@@ -3,6 +3,7 @@
 SECONDS_EACH ?= 10
 MINUTES ?= 10
 LAYOUT ?= three
+BACKUPS ?= backups
 DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev
 
 # The second one is what Debian calls it.
@@ -20,10 +21,10 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 
 .DEFAULT_GOAL := help
 .PHONY: help deps run test lint bench bench-peers fuzz guide dist format clean
-.PHONY: image image-chaos cluster-up cluster-down chaos chaos-local deploy-check
+.PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check
 
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 deps: ## Install the C libraries that are missing
 	@command -v swift > /dev/null || { echo "Swift 6.2 or newer is needed: https://swift.org/install" >&2; exit 1; }
@@ -70,7 +71,12 @@ cluster-up: image ## Start a cluster in containers: three nodes, or LAYOUT=zones
 	$(COMPOSE) -p apus -f $(COMPOSE_FILE) up -d
 	@deploy/wait-for-cluster $(COMPOSE_FILE)
 
-cluster-down: ## Stop it. The volumes stay; VOLUMES=delete deletes them as well
+cluster-backup: ## Back it up now and each hour, into the folder BACKUPS=backups
+	@mkdir -p "$(BACKUPS)"
+	APUS_BACKUPS="$$(cd "$(BACKUPS)" && pwd)" APUS_BACKUP_USER=$$(id -u):$$(id -g) \
+		$(COMPOSE) -p apus -f $(COMPOSE_FILE) -f deploy/docker-compose.backup.yml up -d backup
+
+cluster-down: ## Stop it, and its backups. The volumes stay; VOLUMES=delete deletes them as well
 	$(COMPOSE) -p apus -f $(COMPOSE_FILE) down --remove-orphans $(if $(filter delete,$(VOLUMES)),-v)
 
 image-chaos: image

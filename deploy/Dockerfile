@@ -43,6 +43,9 @@ CMD ["announced", "serve"]
 
 # With a library under the C library that slow, kill or set wrong clocks on demand: for deploy/chaos only.
 FROM runtime AS chaos
+USER root
+RUN install-missing curl && rm -rf /var/lib/apt/lists/*
+USER apus
 COPY --from=build /out/libchaos.so /usr/local/lib/libchaos.so
 
 # What is built when no target is named.
