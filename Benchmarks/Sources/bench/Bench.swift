@@ -80,6 +80,8 @@ final class BenchNode: Sendable {
         let path = directory ?? Self.freshDirectory()
         var configuration = NodeConfiguration(dataDirectory: path, port: 0)
         configuration.settings.idleOverride = idle
+        // As `serve` does on more than one processor.
+        configuration.settings.polls = Bench.setting("BENCH_POLLING") != 0
         configuration.settings.shards = Bench.setting("BENCH_SHARDS") ?? configuration.settings.shards
         configuration.gateway.threads = Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threads
         var logger = Logger(label: "bench")

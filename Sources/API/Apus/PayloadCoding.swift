@@ -104,7 +104,8 @@ package enum PayloadCoding {
     }
 
     package static func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
-        if type == Int.self, let number = plainInt(bytes), let value = number as? Value { return value }
+        // Sound: the types are the same. `as?` would ask the runtime for each step of a replay.
+        if type == Int.self, let number = plainInt(bytes) { return unsafeBitCast(number, to: type) }
         if type == NoInput.self, let value = NoInput() as? Value { return value }
         if type == NoOutput.self, let value = NoOutput() as? Value { return value }
         if type == Bool.self, bytes.count <= 5 {

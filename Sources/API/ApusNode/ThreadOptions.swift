@@ -21,6 +21,9 @@ struct ThreadOptions: ParsableArguments {
             """, valueName: "number"))
     var clientThreads: Int?
 
+    @Flag(help: "Threads of a node alone sleep during each commit: less processor time, more latency.")
+    var noPolling = false
+
     private static func number(_ flag: Int?, _ name: String) throws -> Int? {
         guard let number = try ServeCommand.number(flag, name) else { return nil }
         guard 1...256 ~= number else { throw ValidationError("threads are 1 to 256, not \(number)") }
@@ -34,6 +37,8 @@ struct ThreadOptions: ParsableArguments {
 
     func apply(to configuration: inout NodeConfiguration) throws {
         configuration.useProcessors()
+        configuration.settings.polls =
+            !noPolling && configuration.cluster == nil && GatewayConfiguration.processors > 1
         if let shards = try Self.number(shards, "APUS_SHARDS") { configuration.settings.shards = shards }
         if let threads = try Self.number(clientThreads, "APUS_CLIENT_THREADS") {
             configuration.gateway.threads = threads

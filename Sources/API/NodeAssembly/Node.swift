@@ -85,7 +85,9 @@ public final class Node: Sendable {
     ) async throws -> Node {
         let kinds = try RegistryReader.kinds(of: registry)
         for slip in kinds.flatMap(\.slips) { logger.warning("\(slip)") }
-        let store = try PartitionStore.open(StoreConfiguration(directory: configuration.dataDirectory))
+        var storage = StoreConfiguration(directory: configuration.dataDirectory)
+        storage.polls = configuration.settings.polls
+        let store = try PartitionStore.open(storage)
         let host = ActorHost(
             kinds: kinds, store: SingleNodeStore(store), settings: configuration.settings, logger: logger,
             onFailure: onFailure)

@@ -23,6 +23,9 @@ public struct HostSettings: Sendable {
     public var stopPatience: Duration
     /// Runs of these kinds stand still at this host, each until a person lets it go on; `*` for all kinds.
     public var pausedKinds: Set<String> = []
+    /// Whether one shard and the journal of a node alone poll for each other, which trades processor time for
+    /// latency.
+    public var polls: Bool = false
     /// How long changes of an observed actor gather after some were told.
     package var observingPause: Duration = .milliseconds(100)
     /// The shards have no threads: whoever made the host calls `ActorHost.step`, on one thread, and what is

@@ -9,17 +9,17 @@ public enum StepState: Hashable, Sendable {
     /// or a change of owner: they may have happened, and use up no retry.
     case retrying(at: UInt64, interruptions: UInt64 = 0)
     /// Ended for good; `timedOut` when its last attempt ran out of time.
-    case failed(FailureRecord, timedOut: Bool)
+    indirect case failed(FailureRecord, timedOut: Bool)
     /// Ended for good, because the turn that was to commit its result threw. The effect has happened, and the
     /// result is kept for what undoes it.
-    case uncommitted(value: [UInt8], FailureRecord)
+    indirect case uncommitted(value: [UInt8], FailureRecord)
 }
 
 /// How a turn of a run ended. A turn that threw changed nothing; that it threw is recorded, so that a replay
 /// takes the same way.
 public enum TurnState: Hashable, Sendable {
     case completed(value: [UInt8])
-    case failed(FailureRecord)
+    indirect case failed(FailureRecord)
 }
 
 /// A message as a run took it from a queue.
@@ -70,6 +70,8 @@ public enum CallState: Hashable, Sendable {
 }
 
 /// What is recorded of an operation.
+///
+/// Large and rare cases are indirect, because each entry in memory is as large as the largest case.
 public enum HistoryOperation: Hashable, Sendable {
     /// `attempts` counts every try, also those that ended with the process; `failures` keeps the last ones.
     case step(StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64)
@@ -81,8 +83,8 @@ public enum HistoryOperation: Hashable, Sendable {
     case loop(iteration: UInt64, state: [UInt8], result: [UInt8]?)
     case completion(message: UInt64)
     /// Waits for the answer until the deadline.
-    case call(SentMessage, deadline: UInt64?, CallState)
-    case send(SentMessage)
+    indirect case call(SentMessage, deadline: UInt64?, CallState)
+    indirect case send(SentMessage)
     /// Has ended; how each branch did, in the order of the code.
     case join([BranchRecord])
     /// The same; at most one branch has completed.
@@ -92,7 +94,7 @@ public enum HistoryOperation: Hashable, Sendable {
     /// Nothing before it is undone any more.
     case checkpoint
     /// A scope whose failure was a value; nil if it has not failed.
-    case attempt(FailureRecord?)
+    indirect case attempt(FailureRecord?)
     /// When and with what state an iteration has begun; kept where something can still be undone.
     case iteration(startedAt: UInt64, state: [UInt8])
     /// Which version of the code the run follows from there on.

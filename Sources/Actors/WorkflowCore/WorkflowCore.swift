@@ -65,6 +65,13 @@ public struct WorkflowCore: Sendable {
     /// Whether the code is still going over what is recorded.
     public var isReplaying: Bool { unvisitedEntries > 0 }
 
+    /// Takes up a stored history, without growing step by step.
+    public mutating func restore(all entries: [HistoryEntry]) {
+        items.reserveCapacity(items.count + entries.count)
+        items[0].children.reserveCapacity(entries.count { $0.path.components.count == 1 })
+        for entry in entries { restore(entry) }
+    }
+
     /// Takes up one stored entry; called for all before the code starts.
     public mutating func restore(_ entry: HistoryEntry) {
         var index: Int32 = 0

@@ -8,6 +8,8 @@ void apus_allocator_configure(void) {
 #if defined(__GLIBC__)
     mallopt(M_MMAP_THRESHOLD, 32 << 20);
     mallopt(M_TRIM_THRESHOLD, 256 << 20);
+    // Address space, not memory. Without it the heap of a thread grows by one `mprotect` for each page.
+    mallopt(M_TOP_PAD, 60 << 20);
 #endif
 }
 

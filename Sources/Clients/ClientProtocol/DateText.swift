@@ -10,12 +10,26 @@ enum DateText {
         guard -62_167_219_200_000...253_402_300_799_999 ~= millis else { return nil }
         let rest = ((millis % 86_400_000) + 86_400_000) % 86_400_000
         let date = GregorianDay(days: (millis - rest) / 86_400_000)
-        let time = "\(two(rest / 3_600_000)):\(two(rest / 60_000 % 60)):\(two(rest / 1_000 % 60))"
-        let fraction =
-            alwaysWithMillis || rest % 1_000 > 0 ? "." + String(1_000 + rest % 1_000).dropFirst() : ""
-        let year = String(10_000 + date.year).dropFirst()
-        return "\(year)-\(two(date.month))-\(two(date.day))T\(time)\(fraction)Z"
+        return String(unsafeUninitializedCapacity: 24) { text in
+            var count = 0
+            func put(_ value: Int, digits: Int, before mark: Unicode.Scalar) {
+                var value = value
+                for place in (count..<count + digits).reversed() {
+                    text[place] = UInt8(ascii: "0") + UInt8(value % 10)
+                    value /= 10
+                }
+                text[count + digits] = UInt8(ascii: mark)
+                count += digits + 1
+            }
+            let hasMillis = alwaysWithMillis || rest % 1_000 > 0
+            put(date.year, digits: 4, before: "-")
+            put(date.month, digits: 2, before: "-")
+            put(date.day, digits: 2, before: "T")
+            put(rest / 3_600_000, digits: 2, before: ":")
+            put(rest / 60_000 % 60, digits: 2, before: ":")
+            put(rest / 1_000 % 60, digits: 2, before: hasMillis ? "." : "Z")
+            if hasMillis { put(rest % 1_000, digits: 3, before: "Z") }
+            return count
+        }
     }
-
-    private static func two(_ value: Int) -> String { value < 10 ? "0\(value)" : String(value) }
 }

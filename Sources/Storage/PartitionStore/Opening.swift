@@ -63,7 +63,7 @@ struct Opening {
             configuration: configuration)
         let lane = Lane(
             writer: writer, ends: positions, applier: applier,
-            stopping: stopping)
+            stopping: stopping, polls: configuration.polls)
         return PartitionStore(
             directory: directory, identity: identity, ends: ends, logs: logs, lane: lane, applier: applier,
             snapshots: SnapshotWork(

@@ -39,6 +39,8 @@ public struct StoreConfiguration: Sendable {
     /// At most about this many partitions' tables are open at once; each takes two file descriptors and some
     /// memory. Others are opened when they are used, which takes well below a millisecond.
     public var openTablesMax = 512
+    /// Whether the journal's thread looks for the next record for a moment before it sleeps.
+    package var polls = false
     /// How often the witness of the journal's end is synced; it is written after every commit.
     public var witnessInterval: Duration = .seconds(1)
     /// Stops the journal's file from growing above this many pages of 4 KiB, as if the disk were full.

@@ -138,6 +138,7 @@ final class LiveActor: @unchecked Sendable {
         createdAt = now.rawValue
         run = RunCore(startedAt: now)
         commit = ActorCommit(creating: run.record)
+        undeliveredMessages = UndeliveredMessages()
         lastActivity = shard.reading.wall.rawValue
     }
 
@@ -176,9 +177,7 @@ final class LiveActor: @unchecked Sendable {
     func load(_ stored: StoredActor) throws {
         loadInstance(stored)
         if !run.record.status.hasEnded {
-            for entry in try shard.store.history(of: id, in: partition, run.record.life) {
-                run.history.restore(entry)
-            }
+            run.history.restore(all: try shard.store.history(of: id, in: partition, run.record.life))
         }
         for item in try shard.store.items(of: id, in: partition, space: .message) {
             mailbox.restore(try QueuedMessage.decode(item.body))

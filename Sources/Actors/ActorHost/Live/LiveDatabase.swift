@@ -252,7 +252,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     /// How many commits the operations of a record have.
     func changes(in operations: [TurnOperation]) -> Int {
-        guard isUsed.load(ordering: .relaxed) else { return 0 }
+        guard !operations.isEmpty, isUsed.load(ordering: .relaxed) else { return 0 }
         return operations.count { if case .changeDatabase = $0 { true } else { false } }
     }
 

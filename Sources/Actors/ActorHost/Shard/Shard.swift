@@ -260,6 +260,7 @@ final class Shard: @unchecked Sendable {
         if !mailDue.isEmpty { shipMail() }
         if !outgoing.isEmpty {
             store.append(outgoing)
+            executor.expectsWork = settings.polls
             outgoing.removeAll(keepingCapacity: true)
         }
         if !appliedWanted.isEmpty {

@@ -1,5 +1,6 @@
 import CGuests
 import DequeModule
+import PartitionStore
 import Synchronization
 import TimeAndChance
 
@@ -73,6 +74,11 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     let stoodSince = Atomic<UInt64>(0)
     /// Decides which task goes on next, if that is not the one that is ready for longest.
     private var order: SplitMix64?
+    /// A commit is under way, and worth polling for.
+    var expectsWork = false
+    private var polling = Polling(limit: .microseconds(400))
+    /// One shard of the process polls at a time, so it costs one processor at most.
+    private static let isPolling = Atomic<Bool>(false)
     /// Work done between two flushes, at the most.
     static let roundMax = 512
 
@@ -311,10 +317,18 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
             case .left: return true
             case .idle(let wait):
                 waits.store(true, ordering: .relaxed)
+                if expectsWork, wait != 0 { poll() }
                 parker.park(micros: wait)
                 waits.store(false, ordering: .relaxed)
             }
         }
+    }
+
+    private func poll() {
+        expectsWork = false
+        guard !Self.isPolling.exchange(true, ordering: .relaxed) else { return }
+        polling.wait { hasWork }
+        Self.isPolling.store(false, ordering: .relaxed)
     }
 
     /// Does what has arrived, and hands on what comes of it.

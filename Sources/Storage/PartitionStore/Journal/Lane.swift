@@ -42,13 +42,15 @@ final class Lane: Sendable {
     private let work: Mutex<Work?>
     private let applier: Applier
     private let stopping: Stopping
+    private let polls: Bool
     private let bell = Doorbell()
     private let ended = DispatchSemaphore(value: 0)
 
     init(
         writer: sending LaneWriter, ends: [LogPosition], applier: Applier,
-        stopping: Stopping
+        stopping: Stopping, polls: Bool
     ) {
+        self.polls = polls
         work = Mutex(Work(writer: writer))
         inbox = Mutex(Inbox(ends: ends))
         self.applier = applier
@@ -152,10 +154,13 @@ final class Lane: Sendable {
     /// The thread's life; `waitForEnd` returns after it.
     func run() {
         defer { ended.signal() }
+        var polling = polls ? Polling(limit: .microseconds(100)) : nil
         while true {
             switch step() {
             case .worked: continue
-            case .idle(let wait): bell.wait(atMost: wait)
+            case .idle(let wait):
+                polling?.wait { inbox.withLock { !$0.isAsleep } }
+                bell.wait(atMost: wait)
             case .ended: return
             }
         }

@@ -77,6 +77,7 @@ final class PartitionTables: Sendable {
             try create(template, &contents)
             guard let file = try opened(&contents) else { return 0 }
             try file.apply(records)
+            try file.prepareWakes()
             return file.logBytes
         }
     }

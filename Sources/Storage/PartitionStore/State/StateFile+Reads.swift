@@ -7,10 +7,20 @@ extension StateFile {
     /// The rest of a row may be large, and then lies behind these.
     private static let headColumns = "id, kind, key, created, wake, run, NULL, NULL"
 
+    private static let actorAtAddress = "SELECT \(columns) FROM actor WHERE kind = ?1 AND key = ?2"
+    private static let itemsFrom =
+        "SELECT id, body FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 ORDER BY id"
+
+    /// Compiles the two statements of a wake, so that no shard has to while a request waits.
+    func prepareWakes() throws(StoreError) {
+        try attempt { () throws(SQLiteError) in
+            for text in [Self.actorAtAddress, Self.itemsFrom] { _ = try connection.statement(text) }
+        }
+    }
+
     func actor(at address: ActorAddress) throws(StoreError) -> StoredActor? {
         let row = try attempt { () throws(SQLiteError) in
-            let row = try connection.statement(
-                "SELECT \(Self.columns) FROM actor WHERE kind = ?1 AND key = ?2")
+            let row = try connection.statement(Self.actorAtAddress)
             try row.bind(text: address.kind.name, at: 1)
             try row.bind(copying: KeyCoding.encode(address.key), at: 2)
             return row
@@ -49,43 +59,31 @@ extension StateFile {
     }
 
     func items(of actor: ActorID, space: ItemSpace) throws(StoreError) -> [StoredItem] {
-        try attempt { () throws(SQLiteError) in
-            guard space != .page else {
-                return try pageItems(from: [], through: PageItems.lastID, of: actor)
-            }
-            let rows = try connection.statement(
-                "SELECT id, body FROM item WHERE actor = ?1 AND space = ?2 ORDER BY id")
-            try rows.bind(Int64(bitPattern: actor.rawValue), at: 1)
-            try rows.bind(Int64(space.rawValue), at: 2)
-            return try items(rows)
-        }
+        try items(from: [], through: nil, of: actor, space: space)
     }
 
     /// Items whose identifiers lie between the two, both included.
     /// - Parameter limit: not for pages, whose identifiers count them.
     func items(
-        from: [UInt8], through: [UInt8], of actor: ActorID, space: ItemSpace, limit: Int = .max
+        from: [UInt8], through: [UInt8]?, of actor: ActorID, space: ItemSpace, limit: Int = .max
     ) throws(StoreError) -> [StoredItem] {
         try attempt { () throws(SQLiteError) in
-            guard space != .page else { return try pageItems(from: from, through: through, of: actor) }
-            let rows = try connection.statement(
-                """
-                SELECT id, body FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 AND id <= ?4 \
-                ORDER BY id LIMIT ?5
-                """)
+            guard space != .page else {
+                return try pageItems(from: from, through: through ?? PageItems.lastID, of: actor)
+            }
+            let rows = try connection.statement(Self.itemsFrom)
+            defer { rows.reset() }
             try rows.bind(Int64(bitPattern: actor.rawValue), at: 1)
             try rows.bind(Int64(space.rawValue), at: 2)
             try rows.bind(copying: from, at: 3)
-            try rows.bind(copying: through, at: 4)
-            try rows.bind(Int64(limit), at: 5)
-            return try items(rows)
+            var items: [StoredItem] = []
+            while items.count < limit, try rows.step() {
+                let id = rows.blob(at: 0)
+                if let through, through.lexicographicallyPrecedes(id) { break }
+                items.append(StoredItem(id: id, body: rows.blob(at: 1)))
+            }
+            return items
         }
-    }
-
-    private func items(_ rows: Statement) throws(SQLiteError) -> [StoredItem] {
-        var items: [StoredItem] = []
-        while try rows.step() { items.append(StoredItem(id: rows.blob(at: 0), body: rows.blob(at: 1))) }
-        return items
     }
 
     /// The body of one item.

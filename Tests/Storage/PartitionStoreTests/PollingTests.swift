@@ -1,0 +1,28 @@
+import PartitionStore
+import Testing
+
+@Suite struct PollingTests {
+    /// How many of 5,000 waits poll; each look takes 50 microseconds.
+    private func polls(_ polling: inout Polling, comesInTime: (Int) -> Bool) -> Int {
+        var now = ContinuousClock.now
+        return (0..<5_000).count { index in
+            let start = now
+            polling.wait(
+                clock: { now },
+                until: {
+                    now += .microseconds(50)
+                    return comesInTime(index)
+                })
+            #expect(now - start <= .microseconds(100))
+            return now > start
+        }
+    }
+
+    @Test func `Polling stops where it does not pay, and comes back where it does`() {
+        var polling = Polling(limit: .microseconds(100))
+        #expect(polls(&polling) { _ in true } == 5_000)
+        #expect(polls(&polling) { $0 % 50 != 0 } >= 4_800)
+        #expect(polls(&polling) { _ in false } < 20)
+        #expect(polls(&polling) { _ in true } > 3_900)
+    }
+}
