@@ -106,7 +106,9 @@ final class Switchboard: Sendable {
                 "\(name) cannot be reached at \(address) on lane \(lane): \(reason)")
             note(reason, lines)
         case .rejected(let address, let reason):
-            logger.warning("a connection from \(address) was turned away: \(reason)")
+            logger.log(
+                level: reason.isOrdinary ? .debug : .warning,
+                "a connection from \(address) was turned away: \(reason)")
             note(reason, lines)
         case .backPressure, .stopped: break
         }

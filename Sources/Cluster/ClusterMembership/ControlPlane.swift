@@ -28,7 +28,6 @@ public protocol ControlPlane: Sendable {
 }
 
 extension ControlPlane {
-    public func leader() async -> NodeID? { nil }
     public func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? { nil }
     public func opinions() async -> [NodeID: Opinion] { [:] }
 }

@@ -47,4 +47,13 @@ public enum CloseReason: Hashable, Sendable, CustomStringConvertible {
         default: false
         }
     }
+
+    /// Whether sound clusters see it: two nodes dial each other at once, or a probe only opens the port.
+    package var isOrdinary: Bool {
+        switch self {
+        case .refused(let refusal), .refusedByPeer(let refusal): refusal.code == .duplicate
+        case .peerClosed, .transport, .requested: true
+        default: false
+        }
+    }
 }

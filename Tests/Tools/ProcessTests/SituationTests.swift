@@ -54,6 +54,26 @@ extension ProcessTests {
             }
         }
 
+        @Test("A new cluster names its leader, and warns of no connection")
+        func founding() async throws {
+            var setup = ClusterFixture.Setup()
+            setup.founding = #"{"partitions": 16}"#
+            try await ClusterFixture.with(setup) { fixture in
+                for member in fixture.all {
+                    var leader: Int?
+                    for _ in 0..<300 where leader == nil {
+                        try await Task.sleep(for: .milliseconds(100))
+                        leader =
+                            try await client.send(.GET, "/cluster", port: member.port).json["leader"] as? Int
+                    }
+                    #expect(fixture.all.contains { $0.node == leader })
+                    let process = try #require(member.process)
+                    let log = process.output.text
+                    #expect(!log.contains("turned away"), "\(log)")
+                }
+            }
+        }
+
         /// Founds a cluster at each of the nodes at the same moment.
         private static func found(
             _ fixture: ClusterFixture, at nodes: [Int]
