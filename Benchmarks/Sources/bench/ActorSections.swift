@@ -122,25 +122,36 @@ extension Sections {
 
     /// Requests while the timers of a million hibernated runs are due at the same moment.
     @Sendable static func timers() async throws -> [Figure] {
-        let bench = try await BenchNode(idle: .milliseconds(100))
+        var rate = 5_000.0
+        while true {
+            if let figures = try await timers(createdPerSecond: rate) { return figures }
+            rate /= 2
+        }
+    }
+
+    /// - Returns: nil if the machine is slower, so that the timers were due before all of them were set.
+    private static func timers(createdPerSecond rate: Double) async throws -> [Figure]? {
+        let bench = try await BenchNode(idle: .milliseconds(1))
         defer { bench.remove() }
         let count = (Bench.setting("BENCH_TIMERS") ?? 1_000_000) / 1_000 * 1_000
-        let due = Date() + 5 + Double(count) / 8_000
+        let due = Date() + 5 + Double(count) / rate
         let input = Payload("\(UInt64(due.timeIntervalSince1970 * 1e6))")
-        for batch in 0..<count / 1_000 {
+        for batch in 0..<count / 1_000 where Date() < due {
             _ = try await timed(
                 bench, "alarm", prefix: "a\(batch)-", count: 1_000, counter: "creations", input: input)
         }
         try await bench.allAsleep()
         let quiet = try await probe(bench) { $0 < 2_000 }
-        // The eight actors of the probe have ended, and alarms that were made too late.
+        guard Date() < due else {
+            try await bench.stop()
+            return nil
+        }
         let ended = try await bench.figure("runsEnded")
-        let waiting = count + 8 - ended
         try await Task.sleep(for: .seconds(max(0, due.timeIntervalSinceNow)))
-        let busy = try await probe(bench) { _ in try await bench.figure("runsEnded") < ended + waiting }
+        let busy = try await probe(bench) { _ in try await bench.figure("runsEnded") < ended + count }
         let seconds = -due.timeIntervalSinceNow
         try await bench.stop()
-        return [Figure("\(waiting) timers due at once, until all have fired", seconds, "s")]
+        return [Figure("\(count) timers due at once, until all have fired", seconds, "s")]
             + [("p50", 0.5), ("p99", 0.99), ("longest", 1)].map { name, share in
                 Figure(
                     "  an action meanwhile, \(name)", busy.percentile(share) / 1_000, "ms",

@@ -61,7 +61,7 @@ struct Bench {
 
     static func line(_ figure: Figure) -> String {
         func pad(_ text: String, _ width: Int) -> String {
-            text.count >= width ? text : text + String(repeating: " ", count: width - text.count)
+            text + String(repeating: " ", count: max(1, width - text.count))
         }
         let value = String(format: figure.value < 100 ? "%.2f" : "%.0f", figure.value)
         let limit = figure.limit.map { String(format: $0 < 100 ? "%.2f" : "%.0f", $0) } ?? "-"
