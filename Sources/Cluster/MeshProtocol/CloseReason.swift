@@ -48,10 +48,12 @@ public enum CloseReason: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// Whether sound clusters see it: two nodes dial each other at once, or a probe only opens the port.
+    /// Whether sound clusters see it: two nodes dial each other at once, a node stops or starts again, or a
+    /// probe only opens the port.
     package var isOrdinary: Bool {
         switch self {
-        case .refused(let refusal), .refusedByPeer(let refusal): refusal.code == .duplicate
+        case .refused(let refusal), .refusedByPeer(let refusal):
+            [.duplicate, .superseded, .stopping, .notWanted, .occupied].contains(refusal.code)
         case .peerClosed, .transport, .requested: true
         default: false
         }

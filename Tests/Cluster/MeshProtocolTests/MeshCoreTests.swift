@@ -82,15 +82,20 @@ import TimeAndChance
         mesh.connect(0, to: 1)
         mesh.connect(1, to: 0)
         // Any interleaving of the two handshakes, in pieces of any size.
+        let pieceMax = seed.isMultiple(of: 2) ? 60 : 600
         for _ in 0..<400 {
             if !mesh.dials.isEmpty, Bool.random(using: &random) {
                 mesh.carryOutDial(Int.random(in: mesh.dials.indices, using: &random))
             }
-            for wire in mesh.wires.keys.sorted() {
+            if let wire = mesh.wires.keys.sorted().randomElement(using: &random) {
                 let side = Int.random(in: 0...1, using: &random)
-                mesh.deliver(wire, side: side, count: Int.random(in: 1...60, using: &random))
+                // A socket may not take the answer at once.
+                mesh.clogged.formUnion(mesh.wires[wire]?.ends ?? [])
+                mesh.deliver(wire, side: side, count: Int.random(in: 1...pieceMax, using: &random))
+                if Bool.random(using: &random) { mesh.unclog(wire) }
             }
         }
+        for wire in mesh.wires.keys.sorted() { mesh.unclog(wire) }
         mesh.run()
         let wire = try #require(mesh.wire(0, 1))
         #expect(mesh.wire(1, 0) == wire)
@@ -99,6 +104,7 @@ import TimeAndChance
         _ = mesh.send([8], from: 1, to: 0)
         mesh.run()
         #expect(mesh.payloads(at: 1) == [[7]] && mesh.payloads(at: 0) == [[8]])
+        for case .rejected(_, let reason) in mesh.events.joined() { #expect(reason.isOrdinary, "\(reason)") }
     }
 
     @Test("Whatever happens, calm leads to one connection for each pair and lane", arguments: 0..<150)

@@ -108,6 +108,11 @@ struct VirtualMesh {
 
     // MARK: The network
 
+    /// Lets both sockets of a connection take what waits for them.
+    mutating func unclog(_ wire: Int) {
+        for end in wires[wire]?.ends ?? [] where clogged.remove(end) != nil { flush(end) }
+    }
+
     /// Carries out the dial at `index` among those that wait.
     mutating func carryOutDial(_ index: Int = 0) {
         let (end, address) = dials.remove(at: index)
