@@ -165,6 +165,25 @@ final class ActorRestoreTests {
         try await node.stop()
     }
 
+    @Test func anUndoMeansTheSameImageHoweverOftenItIsCutOff() async throws {
+        try await enter()
+        let image = try await backUp()
+        try await enter()
+        _ = try await restore.apply(image, from: "then")
+        try await ask(.steer(Steering(.park(reason: "by hand"))))
+        var broken = try await restore.replacedImage()
+        broken.head?.state = []
+        for _ in 0..<3 {
+            await #expect(throws: OperatorFailure.self) {
+                try await self.restore.apply(broken, from: "before", isUndo: true)
+            }
+        }
+        _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
+        try await ask(.steer(Steering(.release)))
+        #expect(try await notes() == 2)
+        try await node.stop()
+    }
+
     @Test func aLaterMessageThatWasDoneWithDoesNotComeAgain() async throws {
         try await ask(.send(queue: "entries", body: Payload("1")))
         while try await notes() != 1 { await Task.yield() }

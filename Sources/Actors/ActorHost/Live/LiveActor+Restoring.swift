@@ -73,8 +73,8 @@ extension LiveActor {
         whenCommitted { [self] in shard.depart(self) }
     }
 
-    /// Takes the row of an image, and deletes the items that the image replaces. Messages that came later
-    /// and are not completed stay: their senders were told that they are durable.
+    /// Takes the row of an image, and deletes the items that the image replaces. Later messages stay if
+    /// they wait, or if their completion is open.
     private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
         var restored = try head.runRecord(at: createdAt)
         let origin = restored.life.origin ?? head.id.rawValue

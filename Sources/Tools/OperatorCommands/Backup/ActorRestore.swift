@@ -118,7 +118,7 @@ struct ActorRestore {
         let parked: Outcome
         do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
             guard case .refused(let refusal) = error, refusal.code == "not_found" else { throw error }
-            try replaced.keep(ActorImage(), .init(isUndo: isUndo, staysParked: false))
+            try replaced.keep(ActorImage(), isUndo: isUndo, staysParked: false)
             return false
         }
         // A marker may be from long ago, if somebody has released the actor by hand.
@@ -131,7 +131,7 @@ struct ActorRestore {
             let image = try await currentImage()
             // What cannot be put back is not replaced.
             _ = try Self.pieces(of: image)
-            try replaced.keep(image, .init(isUndo: isUndo, staysParked: staysParked))
+            try replaced.keep(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
             // A restore from another folder was cut off, and has kept the actor there.
             if case .refused(let refusal) = error, refusal.code == "half_restored" { return false }

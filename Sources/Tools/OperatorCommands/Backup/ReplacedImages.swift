@@ -8,7 +8,8 @@ import PartitionStore
 struct ReplacedImages {
     /// A restore that has kept the actor and not ended. Its repetition must not keep what it has made itself.
     struct Unfinished: Codable {
-        var isUndo: Bool
+        /// The number of the image that it brings back, if it undoes a restore.
+        var undoes: Int?
         var staysParked: Bool
     }
 
@@ -31,12 +32,11 @@ struct ReplacedImages {
     }
 
     /// The path of what the last restore has replaced.
-    var imageToUndo: String? {
-        let number = count - (unfinished?.isUndo == true ? 1 : 0)
-        return number > 0 ? path(number) : nil
-    }
+    var imageToUndo: String? { numberToUndo > 0 ? path(numberToUndo) : nil }
+    private var numberToUndo: Int { unfinished?.undoes ?? count }
 
-    func keep(_ image: ActorImage, _ restore: Unfinished) throws(OperatorFailure) {
+    func keep(_ image: ActorImage, isUndo: Bool, staysParked: Bool) throws(OperatorFailure) {
+        let restore = Unfinished(undoes: isUndo ? numberToUndo : nil, staysParked: staysParked)
         do {
             try DurableFile.createDirectory(directory)
             try DurableFile.replace(path(count + 1), with: image.encoded())

@@ -48,12 +48,12 @@ struct BackupCommand: AsyncParsableCommand {
                 guard let every else { return try await make() }
                 failures = (try? await make()) == nil ? failures + 1 : 0
                 let pause = Self.pause(every: .seconds(every.seconds), failures: failures)
-                try await Task.sleep(until: begun + pause, clock: .continuous)
+                try await Task.sleep(until: (failures == 0 ? begun : .now) + pause, clock: .continuous)
             }
         }
 
-        /// From the start of one backup to that of the next. A cluster that is just starting, or fails over,
-        /// does not cost a whole period.
+        /// From the start of one backup, or from its failure, to the start of the next. A cluster that is
+        /// just starting, or fails over, does not cost a whole period.
         static func pause(every period: Duration, failures: Int) -> Duration {
             failures == 0 ? period : min(period, .seconds(5 << min(failures, 8)))
         }
