@@ -40,3 +40,14 @@ public enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 }
+
+extension StoreError {
+    /// Whether a read that has failed so may succeed later: another program has the file, or the process is
+    /// out of file descriptors.
+    package var mayPass: Bool {
+        switch self {
+        case .locked, .io, .full: true
+        default: false
+        }
+    }
+}

@@ -203,6 +203,12 @@ import Testing
         for index in [0, 1] { listener.waitUntilApplied(write(index, "a")) }
         var shell: Connection? = try Connection(path: scratch.sub("data/parts/0000/state.db"), create: false)
         try shell?.execute("SELECT * FROM actor")
+        let refused = DispatchSemaphore(value: 0)
+        store.exportSnapshot(of: PartitionID(0), epoch: Epoch(rawValue: 1), epochs: []) { result in
+            #expect(throws: SnapshotError.self) { try result.get() }
+            refused.signal()
+        }
+        refused.wait()
         let waiting = write(0, "b")
         listener.waitUntilApplied(write(1, "b"))
         withExtendedLifetime(shell) {
@@ -255,8 +261,20 @@ import Testing
             listener.waitUntilApplied(record)
             #expect(try store.actor(at: home, in: PartitionID(0)) != nil)
             while store.openTablesCount > 0 { await Task.yield() }
+            #expect(isLocked(scratch.sub("data/parts/0000/state.db")))
         }
         try store.close()
+        #expect(!isLocked(scratch.sub("data/parts/0000/state.db")))
+    }
+
+    /// Whether SQLite in another process would be refused its shared lock.
+    private func isLocked(_ path: String) -> Bool {
+        let descriptor = open(path, O_RDONLY)
+        defer { close(descriptor) }
+        var range = flock()
+        (range.l_type, range.l_start, range.l_len) = (Int16(F_RDLCK), 0x4000_0002, 510)
+        // F_OFD_GETLK, which also sees the locks of this process.
+        return fcntl(descriptor, 36, &range) == 0 && range.l_type == F_WRLCK
     }
 
     @Test func `A directory that cannot be used is refused with a sentence`() throws {

@@ -36,6 +36,7 @@ extension PartitionStore {
         do throws(StoreError) {
             held = try tables.holdImage(template: applier.template, pins: snapshots.pins)
         } catch {
+            if case .locked = error { throw .store(error) }
             // A sync that failed may have lost what the next one, which succeeds, would vouch for (D16, R14).
             if error != .closed { stopping.fail(error) }
             throw .store(error)

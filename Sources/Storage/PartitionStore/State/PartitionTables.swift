@@ -7,6 +7,8 @@ import Synchronization
 final class PartitionTables: Sendable {
     private struct Contents {
         var file: StateFile?
+        /// Only while the file is closed.
+        var lock: RestingLock?
         /// There is a file, open or not.
         var isPresent = false
         /// Closed for good.
@@ -161,7 +163,10 @@ final class PartitionTables: Sendable {
     }
 
     /// Closes the tables unless somebody uses them right now; the next use opens them again.
-    func closeIfIdle() { _ = contents.withLockIfAvailable { close(&$0) } }
+    /// - Parameter staysLocked: costs a file descriptor.
+    func closeIfIdle(staysLocked: Bool = false) {
+        _ = contents.withLockIfAvailable { close(&$0, staysLocked: staysLocked) }
+    }
 
     /// The time of the last use, or nil if the tables are closed.
     var openSince: UInt64? {
@@ -169,9 +174,11 @@ final class PartitionTables: Sendable {
         return time == 0 ? nil : time
     }
 
-    private func close(_ contents: inout Contents) {
+    private func close(_ contents: inout Contents, staysLocked: Bool = false) {
+        if !staysLocked { contents.lock = nil }
         guard contents.file != nil else { return }
         contents.file = nil
+        if staysLocked { contents.lock = RestingLock(path: path) }
         lastUse.store(0, ordering: .relaxed)
         use.openCount.subtract(1, ordering: .relaxed)
     }
@@ -180,6 +187,7 @@ final class PartitionTables: Sendable {
         guard !contents.isEnded else { throw .closed }
         guard contents.isPresent else { return nil }
         if contents.file == nil {
+            contents.lock = nil
             contents.file = try StateFile(path: path, what: what)
             use.openCount.add(1, ordering: .relaxed)
         }

@@ -31,7 +31,11 @@ extension StateFile {
                 let (id, kind) = (actors.integer(at: 0), actors.text(at: 1))
                 guard !page.isFull else { return SurveyPage(values: page.values, next: .init(actor: id)) }
                 let shown = id == cursor.actor ? cursor.message : nil
-                if shown == nil { page.values.append((kind, .run(actors.optionalBlob(at: 2)))) }
+                if shown == nil {
+                    let run = actors.optionalBlob(at: 2)
+                    page.values.append((kind, .run(run)))
+                    page.bytes += run?.count ?? 0
+                }
                 messages.reset()
                 try messages.bind(id, at: 1)
                 try messages.bind(Int64(ItemSpace.message.rawValue), at: 2)

@@ -50,7 +50,7 @@ struct TableSet: Sendable {
             return 0
         }
         let unused = tables.filter { $0.openSince.map { $0 <= past } ?? false }
-        for tables in unused { tables.closeIfIdle() }
+        for tables in unused { tables.closeIfIdle(staysLocked: count <= openMax) }
         return unused.count
     }
 
