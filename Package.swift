@@ -294,13 +294,15 @@ let package = Package(
         support("FaultProxy", ["CLibUV", "MeshProtocol", "MeshTransport", arguments, deque]),
         supportingProgram("apus-proxy", ["FaultProxy"]),
 
+        support("TestAids", []),
+
         // Actors for tests
         support("FakeActors", ["ClientProtocol"]),
         support(
             "WorkflowTrials",
             [
                 "Apus", "ActorHost", "PartitionStore", "ClientProtocol", "StoreInMemory", "WorkflowCore",
-                logging,
+                "TestAids", logging,
             ]),
         support("RandomWorkflows", ["WorkflowTrials", "Apus", "ActorHost", "ClientProtocol", logging]),
         // With bugs; optimised, as users' code is.
@@ -327,7 +329,7 @@ let package = Package(
             of: "ActorHost", in: "Actors",
             [
                 "Apus", "WorkflowTrials", "RogueActors", "PartitionStore", "ClientProtocol", "MailboxCore",
-                "WorkflowCore", "DeclaredTypes", logging,
+                "WorkflowCore", "DeclaredTypes", "TestAids", logging,
             ]),
         tests(of: "RandomWorkflows", in: "Actors", ["ActorHost"]),
 
@@ -381,7 +383,7 @@ let package = Package(
         tests(
             "NodeTests", in: "API",
             [
-                "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore",
+                "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
                 "MeshProtocol", "PlacementCore", "WorkflowCore", logging,
             ] + nio),
@@ -409,7 +411,7 @@ let package = Package(
                 "Announced", "OutsideWorld", "ApusCommand", "RogueNode", "RogueActors", "ReleasedProgram",
                 "FaultProxy", "Linearizability", "ClusterMembership", "MeshTransport", "MeshProtocol",
                 "PartitionStore", "PlacementCore", "ApusClient", "ClientProtocol", "LoadVerifier",
-                "OperatorCommands",
+                "OperatorCommands", "TestAids",
             ] + nio),
 
         // Tests of the tests, and of the house

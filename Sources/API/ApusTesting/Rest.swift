@@ -15,7 +15,7 @@ struct Rest {
     func wait() async throws -> HostActivity {
         let end = ContinuousClock.now + patience
         var (last, calm) = (HostActivity(), 0)
-        while ContinuousClock.now < end {
+        repeat {
             let activity = await look()
             let isCalm = activity.map { $0.isAtRest(but: sleeping()) && $0.done == last.done } ?? false
             calm = isCalm ? calm + 1 : 0
@@ -23,7 +23,7 @@ struct Rest {
             // Messages that have not arrived may wait for room, which is no rest only for a moment.
             if calm >= (last.hasMail ? 200 : 3) { return last }
             if calm == 0 { try await Task.sleep(for: .microseconds(100)) } else { await Task.yield() }
-        }
+        } while ContinuousClock.now < end
         let isAtStep = last.attempts != sleeping()
         let work = isAtStep ? last.effect ?? "a step" : "messages that do not arrive"
         throw NodeIsBusy(with: last.busiest ?? work, after: patience)

@@ -126,6 +126,7 @@ struct TestNodeTests {
     func busy() async throws {
         let node = try await TestNode(Stuck(), patience: .milliseconds(50))
         try await node.client.stuck("a").create()
+        while !Stuck.hasBegun.load(ordering: .relaxed) { await Task.yield() }
         let error = await #expect(throws: NodeIsBusy.self) { try await node.settle() }
         #expect(
             error?.description == "the node is still busy after 0.05 seconds with "
@@ -135,9 +136,13 @@ struct TestNodeTests {
 }
 
 private struct Stuck: Registry {
+    static let hasBegun = Atomic<Bool>(false)
     struct Worker: DurableActor {
         func run(_ workflow: inout Workflow<Self>) async throws {
-            try await workflow.step("wait") { try await Task.sleep(for: .seconds(3_600)) }
+            try await workflow.step("wait") {
+                hasBegun.store(true, ordering: .relaxed)
+                try await Task.sleep(for: .seconds(3_600))
+            }
         }
     }
     let stuck = Worker()

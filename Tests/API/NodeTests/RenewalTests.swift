@@ -7,6 +7,7 @@ import Logging
 import MeshProtocol
 import MeshTransport
 import NodeAssembly
+import TestAids
 import Testing
 import TimeAndChance
 
@@ -21,20 +22,10 @@ struct RenewalTests {
         try await MemberNode.start(
             Nobody(),
             configuration: NodeConfiguration(dataDirectory: directory, port: 0, stopTimeout: .seconds(1)),
-            cluster: ClusterConfiguration(mesh: MeshAddress(host: "127.0.0.1", port: try freePort())),
+            cluster: ClusterConfiguration(
+                mesh: MeshAddress(host: "127.0.0.1", port: UInt16(try FreePorts.take()))),
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, say: { _ in },
             onFailure: { _ in })
-    }
-
-    private func freePort() async throws -> UInt16 {
-        let directory = NSTemporaryDirectory() + "apus-port-\(UUID())"
-        defer { try? FileManager.default.removeItem(atPath: directory) }
-        let node = try await Node.start(
-            Nobody(), configuration: NodeConfiguration(dataDirectory: directory, port: 0),
-            logger: Logger(label: "test")
-        ) { _ in }
-        try await node.stop()
-        return UInt16(node.port)
     }
 
     @Test("A70: running members renew their certificates, and old and new ones prove each other")

@@ -213,7 +213,7 @@ private struct House: Registry {
         }
         Doorkeeper.isOpen.store(true, ordering: .relaxed)
         await node.settle()
-        let answers = { node.store.items(of: .partition, in: node.partition, space: .outbox) }
+        let answers = { node.store.base.items(of: .partition, in: node.partition, space: .outbox) }
         #expect(await node.until { answers().count == 1 })
         let answer = try ActorMessage.decode(try #require(answers().first).body)
         guard case .answer(1, let reply) = answer.content else {
@@ -221,7 +221,7 @@ private struct House: Registry {
             return
         }
         #expect(String(decoding: reply, as: UTF8.self).contains("42"))
-        #expect(node.store.items(of: .partition, in: node.partition, space: .call).isEmpty)
+        #expect(node.store.base.items(of: .partition, in: node.partition, space: .call).isEmpty)
         node.host.abandon()
     }
 }

@@ -4,6 +4,7 @@ import ClientProtocol
 import Identifiers
 import Logging
 import Synchronization
+import TestAids
 import WorkflowTrials
 
 /// Replies and events in the order in which they came.
@@ -64,11 +65,11 @@ struct HeldHost: Sendable {
     }
 
     /// Lets the host do what it can.
-    func settle() async { for _ in 0..<20 { await host.ready() } }
+    func settle() async { await host.settle() }
 
     /// Waits until that many have arrived.
     func arrivals(_ count: Int) async -> [String] {
-        for _ in 0..<100_000 where arrivals.all.count < count { await Task.yield() }
+        await eventually { arrivals.all.count >= count }
         await settle()
         return arrivals.all
     }

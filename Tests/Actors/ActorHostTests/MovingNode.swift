@@ -5,6 +5,8 @@ import Identifiers
 import Logging
 import PartitionStore
 import Synchronization
+import TestAids
+import Testing
 import WorkflowTrials
 
 /// A host whose partitions come and go, and what its clients hear.
@@ -99,15 +101,13 @@ struct MovingNode: Sendable {
     }
 
     /// Lets the host do what it can.
-    func settle() async { for _ in 0..<20 { await host.ready() } }
+    func settle() async { await host.settle() }
 
     @discardableResult
-    func until(_ condition: () async -> Bool) async -> Bool {
-        for _ in 0..<100_000 {
-            if await condition() { return true }
-            await Task.yield()
-        }
-        return false
+    func until(at place: SourceLocation = #_sourceLocation, _ condition: () async -> Bool) async -> Bool {
+        let hasCome = await eventually(condition)
+        #expect(hasCome, sourceLocation: place)
+        return hasCome
     }
 
     /// The replies, once that many have come.

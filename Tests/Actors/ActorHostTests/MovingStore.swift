@@ -27,6 +27,7 @@ final class MovingStore: HostStore {
         var holdsCommits = false
         var holdsApplying = false
         var holdsServing = false
+        var isReadable = true
         var confirmation = Confirmation.yes
         var confirming: [@Sendable (Bool) -> Void] = []
         /// Records that came for an epoch that was over.
@@ -52,6 +53,7 @@ final class MovingStore: HostStore {
         for partition in partitions { commit(partition) }
     }
 
+    func setReadable(_ isReadable: Bool) { live.withLock { $0.isReadable = isReadable } }
     func holdApplying() { live.withLock { $0.holdsApplying = true } }
     func holdServing() { live.withLock { $0.holdsServing = true } }
     func confirm(_ confirmation: Confirmation) { live.withLock { $0.confirmation = confirmation } }
@@ -197,19 +199,28 @@ final class MovingStore: HostStore {
     func actor(at address: ActorAddress, in partition: PartitionID) -> StoredActor? {
         base.actor(at: address, in: partition)
     }
-    func actor(_ id: ActorID, in partition: PartitionID) -> StoredActor? { base.actor(id, in: partition) }
-    func items(of actor: ActorID, in partition: PartitionID, space: ItemSpace) -> [StoredItem] {
-        base.items(of: actor, in: partition, space: space)
+    func actor(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
+        try tables().actor(id, in: partition)
+    }
+    func items(
+        of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> [StoredItem] {
+        try tables().items(of: actor, in: partition, space: space)
     }
     func dueActors(
         in partition: PartitionID, through time: UInt64, limit: Int
-    ) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        base.dueActors(in: partition, through: time, limit: limit)
+    ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
+        try tables().dueActors(in: partition, through: time, limit: limit)
     }
     func actors(in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?) -> [StoredActor] {
         base.actors(in: partition, kind: kind, limit: limit, after: after)
     }
     func close() {}
+
+    private func tables() throws(StoreError) -> MemoryStore {
+        guard live.withLock({ $0.isReadable }) else { throw .locked(directory: "state.db") }
+        return base
+    }
 }
 
 extension LogEnd {

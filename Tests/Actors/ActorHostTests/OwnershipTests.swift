@@ -83,7 +83,7 @@ struct TakeoverTests {
         try node.submit("made", .getOrCreate(input: nil))
         #expect(await node.replies(1) == ["made: created"])
         let address = try MovingNode.address("a")
-        let stored = node.store.actor(at: address, in: node.partition)
+        let stored = node.store.base.actor(at: address, in: node.partition)
         #expect(stored?.id.rawValue == 2)
         #expect(stored?.createdAt == later)
         #expect(node.store.base.logEnd(of: node.partition).epoch == Epoch(rawValue: 1))
@@ -106,11 +106,10 @@ struct TakeoverTests {
         #expect(node.replies.all == [])
         #expect(node.noted("first") == 0)
         node.store.commit(node.partition, 1)
-        await node.until { node.noted("first") == 1 }
-        await node.settle()
-        #expect(node.replies.all == ["made: created"])
+        #expect(await node.replies(1) == ["made: created"])
         node.store.commit(node.partition, 1)
         #expect(await node.replies(3).dropFirst() == ["event 1", "one: 1"])
+        await node.until { node.noted("first") == 1 }
         node.store.resumeCommits()
         try await node.host.stop()
     }

@@ -62,6 +62,7 @@ struct StandDownTests {
                 log.note("beyond")
                 _ = try await workflow.next("take", from: \.jobs)
                 try await workflow.turn("note") { $0.state.notes.append("taken") }
+                try await workflow.step("second") { log.note("second") }
             } catch {
                 log.note("caught")
                 // Whatever the code does now is refused.
@@ -99,7 +100,7 @@ struct StandDownTests {
         await node.settle()
         #expect(node.replies.all.count == 4)
         #expect(heard.all == ["1", "node.moved"])
-        #expect(node.noted("first") == 1)
+        #expect(node.noted("first") == 1 && node.noted("second") == 0)
         #expect(node.store.late == 0)
         _ = try await node.perform(.send(queue: "jobs", body: Payload(#""x""#)))
         #expect(

@@ -5,6 +5,7 @@ import ClientProtocol
 import Identifiers
 import PartitionStore
 import Synchronization
+import TestAids
 import Testing
 import WorkflowCore
 import WorkflowTrials
@@ -104,12 +105,12 @@ import WorkflowTrials
         }
         #expect(Self.hasStarted(address, in: store) && log.entries.isEmpty)
         async let stop: Void = first.stop()
-        for _ in 0..<20_000 where !Self.isTakenBack(address, in: store) { await Task.yield() }
+        await eventually { Self.isTakenBack(address, in: store) }
         store.releaseDurable()
         try await stop
         #expect(log.entries.isEmpty)
         let second = try host(HeldStore(store.base.reopened()))
-        for _ in 0..<100_000 where try await !Self.hasCompleted(address, second) { await Task.yield() }
+        try await eventually { try await Self.hasCompleted(address, second) }
         #expect(log.entries.map(\.attempt) == [1])
         try await second.stop()
     }

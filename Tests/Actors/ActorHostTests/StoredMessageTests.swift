@@ -4,6 +4,7 @@ import ByteCoding
 import ClientProtocol
 import Identifiers
 import PartitionStore
+import TestAids
 import Testing
 import WorkflowCore
 import WorkflowTrials
@@ -19,12 +20,12 @@ struct StoredMessageTests {
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             first.submit(ActorRequest(target: address, operation: .getOrCreate(input: nil))) { _ in }
             try await Self.until { store.isCrashed || Self.status(address, in: store)?.count ?? 0 > 0 }
-            for _ in 0..<200 { await Task.yield() }
+            await first.settle()
             // Whoever asks this is gone before there is an answer.
             first.submit(
                 ActorRequest(target: address, operation: .action("post", input: Payload(#""now""#)))
             ) { _ in }
-            for _ in 0..<5_000 where !store.isCrashed { await Task.yield() }
+            await first.settle()
             first.abandon()
             let left = store.reopened()
             let partition = store.identity.ring.partition(of: address)
@@ -56,10 +57,6 @@ struct StoredMessageTests {
     }
 
     private static func until(_ condition: () throws -> Bool) async throws {
-        for _ in 0..<100_000 {
-            if try condition() { return }
-            await Task.yield()
-        }
-        Issue.record("it never came")
+        #expect(try await eventually(condition))
     }
 }

@@ -7,6 +7,7 @@ import Identifiers
 import Logging
 import PartitionStore
 import Synchronization
+import TestAids
 import TimeAndChance
 import WorkflowCore
 
@@ -269,10 +270,7 @@ package final class TrialNode<R: Registry>: Sendable {
 
     /// Waits for a condition, without moving time.
     package func until(_ what: String, _ condition: () async throws -> Bool) async throws {
-        for _ in 0..<200_000 {
-            if try await condition() { return }
-            await Task.yield()
-        }
+        if try await eventually(condition) { return }
         throw Trial<R>.Failure(description: "never came: \(what)")
     }
 }

@@ -2,6 +2,7 @@ import Foundation
 import NIOCore
 import NIOHTTP1
 import Synchronization
+import TestAids
 import TimeAndChance
 
 /// Three nodes of one cluster as processes, connected by mutual TLS, and the outside world. Each keeps its
@@ -49,7 +50,7 @@ final class ClusterFixture: LoadTarget {
         self.directory = directory
         self.setup = setup
         let size = setup.size
-        let ports = try Self.freePorts(2 * size)
+        let ports = try (0..<2 * size).map { _ in try FreePorts.take() }
         network =
             setup.hasNetwork
             ? try await ClusterNetwork(ports: (0..<size).map { ports[2 * $0 + 1] }) : nil
@@ -90,27 +91,6 @@ final class ClusterFixture: LoadTarget {
         for member in all { try await member.process?.terminateAtOnce() }
         try await world.process.terminateAtOnce()
         await network?.end()
-    }
-
-    /// Ports that nobody uses now; held together, so that they differ.
-    static func freePorts(_ count: Int) throws -> [Int] {
-        var descriptors: [Int32] = []
-        defer { for descriptor in descriptors { close(descriptor) } }
-        return try (0..<count).map { _ in
-            let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-            descriptors.append(descriptor)
-            var address = sockaddr_in()
-            address.sin_family = sa_family_t(AF_INET)
-            address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-            var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-            let code = withUnsafeMutablePointer(to: &address) { pointer in
-                pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { raw in
-                    bind(descriptor, raw, length) == 0 && getsockname(descriptor, raw, &length) == 0
-                }
-            }
-            guard code else { throw ChildProcess.NotStarted(reason: String(cString: strerror(errno))) }
-            return Int(UInt16(bigEndian: address.sin_port))
-        }
     }
 
     // MARK: Nodes

@@ -6,6 +6,7 @@ import MeshTransport
 import NIOHTTP1
 import PartitionStore
 import PlacementCore
+import TestAids
 import Testing
 
 extension ProcessTests {
@@ -133,7 +134,7 @@ extension ProcessTests {
             try await increment(fixture, to: 2)
             let again = fixture.directory + "/again"
             try FileManager.default.copyItem(atPath: copy, toPath: again)
-            let ports = try ClusterFixture.freePorts(2)
+            let ports = try [FreePorts.take(), FreePorts.take()]
             try await expectEnd(
                 try fixture.spawn(last, data: again, ports: (ports[0], ports[1])),
                 [

@@ -1,6 +1,7 @@
 import Foundation
 import OperatorCommands
 import Synchronization
+import TestAids
 import Testing
 
 @testable import LoadVerifier
@@ -15,7 +16,7 @@ extension ProcessTests {
             .timeLimit(.minutes(2)))
         func killedOnce() async throws {
             try await ProcessFixture.with { fixture in
-                let port = try ClusterFixture.freePorts(1)[0]
+                let port = try FreePorts.take()
                 let first = try await Self.start(fixture, port)
                 let load = try LoadRun(
                     Self.settings, nodes: [NodeLocation(host: "127.0.0.1", port: port)],

@@ -86,6 +86,9 @@ extension LiveActor: RunDriver {
             // To fail would lose what waits in the queues, and undo what was done; other code can go on.
             stall(error.message)
             resume(.failure(RunClosed()))
+        } catch let error as DatabaseError where error.reason == .unavailable {
+            stall(error.message)
+            resume(.failure(RunClosed()))
         } catch {
             let failure = failureRecord(of: error)
             record([entry(.turn(.failed(failure)), at: node)]) { [self] in

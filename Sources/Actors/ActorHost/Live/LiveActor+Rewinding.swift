@@ -37,7 +37,7 @@ extension LiveActor {
     private func rewind(to step: String) throws -> RunRewind {
         // A core that has asked for nothing yet: this one also has places of operations without a record.
         var history = run.record.emptyCore
-        for entry in run.history.entries { history.restore(entry) }
+        history.restore(all: run.history.entries)
         do throws(RewindRefusal) {
             return try history.rewind(to: step, at: now.rawValue, isQueued: { mailbox.holds($0) })
         } catch {

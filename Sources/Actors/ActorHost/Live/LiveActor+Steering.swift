@@ -145,9 +145,7 @@ extension LiveActor {
     /// An actor whose run has ended wakes without its history.
     func loadHistory() throws {
         guard run.history.entryCount == 0 else { return }
-        for entry in try shard.store.history(of: id, in: partition, run.record.life) {
-            run.history.restore(entry)
-        }
+        run.history.restore(all: try shard.store.history(of: id, in: partition, run.record.life))
     }
 
     /// Changes history, queues and status.

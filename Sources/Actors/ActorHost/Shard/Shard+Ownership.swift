@@ -60,6 +60,10 @@ extension Shard {
             appliedWanted.insert(log.id)
             return
         }
+        // Timers and messages are read once in an epoch.
+        do { _ = try store.actor(.partition, in: log.id) } catch {
+            if error.mayPass { return readLater(TimerKey(partition: log.id, actor: .partition), error) }
+        }
         log.phase = .serving
         if log.isResumed {
             mailDue.insert(log.id)
@@ -72,6 +76,14 @@ extension Shard {
         resumeCalls(of: log)
         onServing(log.id)
         admitArrivals(to: log)
+    }
+
+    /// Lets a timer fire once more whose partition's tables cannot be read now.
+    func readLater(_ key: TimerKey, _ error: StoreError) {
+        timers.schedule(key, at: (reading.wall + .seconds(1)).rawValue)
+        failedReads.note(reading.monotonic) { _ in
+            logger.error("partition \(key.partition.rawValue) waits until it can be read: \(error)")
+        }
     }
 
     /// Deals with what has waited for the partition, one after the other, before anything that comes later.

@@ -104,6 +104,7 @@ final class Shard: @unchecked Sendable {
     var counters = HostCounters()
     /// Steps that fail again and again, for the log: thousands may do so at once.
     var retries = RareLine(every: .seconds(10))
+    var failedReads = RareLine(every: .seconds(10))
     /// What is left to chance, such as the jitter of retries.
     var chance: SplitMix64
 
@@ -160,8 +161,9 @@ final class Shard: @unchecked Sendable {
 
     /// How long the thread may wait for work, in microseconds.
     private func deadline() -> UInt64? {
-        guard let next = timers.next(), clock.isReal else { return nil }
-        return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
+        guard let next = timers.next() else { return nil }
+        guard next > reading.wall.rawValue else { return 0 }
+        return clock.isReal ? next - reading.wall.rawValue : nil
     }
 
     /// Actors that were due when their partition was taken over, and have not been woken yet.
@@ -173,7 +175,11 @@ final class Shard: @unchecked Sendable {
         // A bounded share of a round, so that requests get through while thousands of actors wake.
         if due.isEmpty { due.append(contentsOf: timers.popDue(reading.wall.rawValue, limit: 64)) }
         while let key = due.popFirst() {
-            guard let log = partitions[key.partition], log.isServing else { continue }
+            guard let log = partitions[key.partition] else { continue }
+            guard log.isServing else {
+                if log.phase == .catchingUp, key.actor == .partition { catchUp(log) }
+                continue
+            }
             if key.actor == .partition {
                 mailTimerFired(log)
             } else if let actor = log.actors[key.actor] {
@@ -192,6 +198,8 @@ final class Shard: @unchecked Sendable {
             else { return }
             if stored.isTombstone { return remove(tombstone: stored, in: log) }
             _ = try activate(stored, in: log)
+        } catch let error as StoreError where error.mayPass {
+            readLater(key, error)
         } catch {
             logger.error(
                 "actor \(key.actor.rawValue) of partition \(key.partition.rawValue) cannot wake: \(error)")

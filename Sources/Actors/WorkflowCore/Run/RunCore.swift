@@ -131,7 +131,7 @@ public struct RunCore: ~Copyable, Sendable {
     /// Takes up a history that was changed.
     public mutating func restore(_ entries: [HistoryEntry]) {
         history = record.emptyCore
-        for entry in entries { history.restore(entry) }
+        history.restore(all: entries)
         history.noteCrashes(record.crashWakes)
     }
 

@@ -1,0 +1,62 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Testing
+import WorkflowTrials
+
+@Suite("Tables that cannot be read for a while")
+struct UnreadableTablesTests {
+    @Test("I14: a timer fires when they can be read again", arguments: [false, true])
+    func timer(isTakenOver: Bool) async throws {
+        let node = try MovingNode(settings: HostSettings(shards: 1, idleOverride: .seconds(1))) {
+            workflow, log in
+            try await workflow.sleep("nap", for: .seconds(60))
+            try await workflow.step("ring") { log.note("rung") }
+        }
+        await node.own()
+        _ = try await node.perform(.getOrCreate(input: nil))
+        node.clock.advance(by: .seconds(5))
+        #expect(await node.until { await node.host.status().text.contains(#""actorsAwake":0"#) })
+        node.store.setReadable(false)
+        if isTakenOver {
+            node.store.standDown(node.partition)
+            node.store.lead(node.partition)
+        }
+        for _ in 0..<3 {
+            node.clock.advance(by: .seconds(60))
+            await node.settle()
+        }
+        #expect(node.noted("rung") == 0)
+        node.store.setReadable(true)
+        node.clock.advance(by: .seconds(5))
+        #expect(await node.until { node.noted("rung") == 1 })
+        try await node.host.stop()
+    }
+
+    @Test("A turn that cannot read its pages stalls the run, which fails nothing", arguments: [false, true])
+    func pages(isCommit: Bool) async throws {
+        let node = try MovingNode { workflow, log in
+            try await workflow.sleep("nap", for: .seconds(60))
+            if isCommit {
+                try await workflow.step("note") {
+                    1
+                } commit: { turn, _ in
+                    try turn.db.execute("CREATE TABLE notes (text)")
+                }
+            } else {
+                try await workflow.turn("note") { _ = try $0.db.execute("CREATE TABLE notes (text)") }
+            }
+            try await workflow.step("ring") { log.note("rung") }
+        }
+        await node.own()
+        _ = try await node.perform(.getOrCreate(input: nil))
+        node.store.setReadable(false)
+        node.clock.advance(by: .seconds(60))
+        await node.settle()
+        node.store.setReadable(true)
+        #expect(try await node.perform(.describe).contains(#""status":"stalled""#))
+        _ = try await node.perform(.steer(Steering(.recover)))
+        #expect(await node.until { node.noted("rung") == 1 })
+        try await node.host.stop()
+    }
+}
