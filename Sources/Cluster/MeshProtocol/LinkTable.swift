@@ -46,12 +46,16 @@ struct LinkTable: Sendable {
         count -= 1
     }
 
+    /// Does not copy the link, which is large.
+    func phase(of id: LinkID) -> Link.Phase? { slot(id).flatMap { slots[$0].link?.phase } }
+
     /// The link, in place; it comes and goes by `insert` and `remove` only.
+    /// An accessor that is not inlined allocates its frame at each use.
     subscript(id: LinkID) -> Link? {
-        _read {
+        @inline(__always) _read {
             if let slot = slot(id) { yield slots[slot].link } else { yield nil }
         }
-        _modify {
+        @inline(__always) _modify {
             if let slot = slot(id) {
                 yield &slots[slot].link
             } else {

@@ -20,7 +20,7 @@ extension MeshCore {
     }
 
     private mutating func took(_ frame: Frame, on id: LinkID, _ now: Duration) {
-        switch links[id]?.phase {
+        switch links.phase(of: id) {
         case .open(let peer):
             if frame.kind.isOfMesh {
                 tookOwn(frame, from: peer, on: id, now)

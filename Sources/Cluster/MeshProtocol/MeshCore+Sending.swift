@@ -10,7 +10,8 @@ extension MeshCore {
             let limit = "the limit is \(Frame.payloadBytesMax)"
             return (.invalid("a frame has a payload of \(frame.payload.count) bytes, \(limit)"), [])
         }
-        guard let id = table[LinkKey(node: node, lane: lane)], let peer = links[id]?.peer else {
+        guard let id = table[LinkKey(node: node, lane: lane)], case .open(let peer) = links.phase(of: id)
+        else {
             return (.notConnected, [])
         }
         // Behind others it goes out with them: whoever is at writing them asks until nothing is left.
