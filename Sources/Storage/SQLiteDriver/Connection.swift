@@ -22,7 +22,9 @@ public final class Connection {
     /// without what a write-ahead log has beside it.
     public convenience init(unchanging path: String) throws(SQLiteError) {
         let safe = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~/".utf8)
-        let name = path.utf8.reduce(into: "file:") { name, byte in
+        // The empty authority keeps a path that begins with two slashes from being read as a host.
+        let name = path.utf8.reduce(into: path.utf8.first == UInt8(ascii: "/") ? "file://" : "file:") {
+            name, byte in
             if safe.contains(byte) {
                 name.unicodeScalars.append(UnicodeScalar(byte))
             } else {

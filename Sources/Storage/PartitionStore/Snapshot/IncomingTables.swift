@@ -93,7 +93,7 @@ final class IncomingTables: Sendable {
 
     /// Deletes what has come of an import. What cannot be deleted goes at the next start.
     func remove(_ partition: PartitionID, image: UInt64) {
-        for suffix in ["", "-wal", "-shm"] { try? DurableFile.remove(newPath(partition) + suffix) }
+        try? DurableFile.remove(newPath(partition))
         try? DurableFile.remove(path(partition, image: image))
     }
 

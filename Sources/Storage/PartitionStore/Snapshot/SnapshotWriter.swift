@@ -119,8 +119,6 @@ public final class SnapshotWriter: Sendable {
                 epoch: header.mark.epoch, position: header.mark.position, hash: header.mark.hash,
                 time: header.time)
             try Self.prove(path, endsAt: end)
-            // SQLite has made them to read the file.
-            for suffix in ["-wal", "-shm"] { try DurableFile.remove(path + suffix) }
             try incoming.name(header.partition, image: image)
         } catch {
             if case .damaged(_, let detail) = error { throw .notAsAnnounced(detail) }
@@ -129,7 +127,7 @@ public final class SnapshotWriter: Sendable {
     }
 
     private static func prove(_ path: String, endsAt end: LogEnd) throws(StoreError) {
-        let file = try StateFile(path: path, what: "the snapshot \(path)")
+        let file = try StateFile(path: path, what: "the snapshot \(path)", isUnchanging: true)
         try file.check()
         guard file.applied == end else {
             throw .damaged(what: path, detail: "its tables end at record \(file.applied.position.rawValue)")
