@@ -48,9 +48,8 @@ package protocol HostStore: AnyObject, Sendable {
     func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [UInt8]?
-    func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)]
+    /// When the actors of a partition must be woken, earliest first.
+    func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)]
     func actors(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor]

@@ -40,10 +40,8 @@ extension StoreOnDisk {
     ) throws(StoreError) -> [UInt8]? {
         try base.item(id, of: actor, in: partition, space: space)
     }
-    package func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        try base.dueActors(in: partition, through: time, limit: limit)
+    package func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
+        try base.wakeTimes(in: partition)
     }
     package func actors(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?

@@ -196,13 +196,10 @@ package final class MemoryStore: HostStore {
         }
     }
 
-    package func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
+    package func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
         let rows = live.withLock { $0.tables.rows[partition] ?? [:] }
         return rows.values.compactMap { row in
-            guard let wakeAt = row.stored.wakeAt, wakeAt <= time else { return nil }
-            return (row.stored.id, row.stored.address, wakeAt)
+            row.stored.wakeAt.map { (id: row.stored.id, wakeAt: $0) }
         }.sorted { ($0.wakeAt, $0.id) < ($1.wakeAt, $1.id) }
     }
 

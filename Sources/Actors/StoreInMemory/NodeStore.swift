@@ -94,10 +94,8 @@ package final class NodeStore: HostStore {
     package func items(of actor: ActorID, in partition: PartitionID, space: ItemSpace) -> [StoredItem] {
         base.items(of: actor, in: partition, space: space)
     }
-    package func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        base.dueActors(in: partition, through: time, limit: limit)
+    package func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
+        base.wakeTimes(in: partition)
     }
     package func actors(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?

@@ -219,6 +219,11 @@ public final class PartitionStore: Sendable {
         } ?? []
     }
 
+    /// When the actors of a partition must be woken, earliest first. This reads an index, and no actor.
+    package func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
+        try read(partition) { (file) throws(StoreError) in try file.wakeTimes() } ?? []
+    }
+
     /// When the first actor of the partition must be woken (microseconds since 1970); nil if none must.
     public func nextWake(in partition: PartitionID) throws(StoreError) -> UInt64? {
         try read(partition) { (file) throws(StoreError) in try file.nextWake() }

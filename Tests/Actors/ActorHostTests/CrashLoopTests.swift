@@ -178,7 +178,7 @@ struct CrashLoopTests {
             try await node.restart()
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             let partition = node.store.identity.ring.partition(of: address)
-            let wakes = node.store.dueActors(in: partition, through: .max, limit: 9).map { "\($0.wakeAt)" }
+            let wakes = node.store.wakeTimes(in: partition).map { "\($0.wakeAt)" }
             return [end.status] + wakes
         }
         #expect(seen == ["stalled"])

@@ -97,10 +97,8 @@ final class HeldStore: HostStore {
     func items(of actor: ActorID, in partition: PartitionID, space: ItemSpace) -> [StoredItem] {
         base.items(of: actor, in: partition, space: space)
     }
-    func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        base.dueActors(in: partition, through: time, limit: limit)
+    func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
+        base.wakeTimes(in: partition)
     }
     func actors(in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?) -> [StoredActor] {
         base.actors(in: partition, kind: kind, limit: limit, after: after)

@@ -207,10 +207,8 @@ final class MovingStore: HostStore {
     ) throws(StoreError) -> [StoredItem] {
         try tables().items(of: actor, in: partition, space: space)
     }
-    func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        try tables().dueActors(in: partition, through: time, limit: limit)
+    func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
+        try tables().wakeTimes(in: partition)
     }
     func actors(in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?) -> [StoredActor] {
         base.actors(in: partition, kind: kind, limit: limit, after: after)

@@ -150,6 +150,7 @@ private struct NaiveTables {
             }
         }
         let due = try file.dueActors(through: 50, limit: 100)
+        #expect(try file.wakeTimes().filter { $0.wakeAt <= 50 }.map(\.id) == due.map(\.id))
         #expect(due.map(\.wakeAt) == naive.actors.values.compactMap(\.wake).filter { $0 <= 50 }.sorted())
         #expect(try file.nextWake() == naive.actors.values.compactMap(\.wake).min())
     }

@@ -53,14 +53,14 @@ struct ActorCommit {
         of actor: ActorID?, _ last: [TurnOperation], _ entry: HistoryEntry?, _ run: inout RunCore,
         wake: WakeTime?, mayEditState: Bool, _ scratch: inout ByteWriter
     ) -> TurnBody {
-        var body = TurnBody(actor: actor)
+        entry?.encode(to: &scratch)
+        // The record of a step has its entry, and a few bytes that name the actor and the item.
+        var body =
+            entry == nil ? TurnBody(actor: actor) : TurnBody(actor: actor, expecting: scratch.count + 20)
         for operation in operations { append(operation, to: &body, mayEditState) }
         operations.removeAll(keepingCapacity: true)
         for operation in last { append(operation, to: &body, mayEditState) }
-        if let entry {
-            entry.encode(to: &scratch)
-            body.appendPut(.history, number: entry.sequence, scratch.bytes)
-        }
+        if let entry { body.appendPut(.history, number: entry.sequence, scratch.bytes) }
         if run.isChanged {
             body.append(.set(.run, run.record.encoded()))
             (self.run, run.isChanged) = (run.record, false)

@@ -39,6 +39,7 @@ extension LiveActor {
             }
             run.record.output = output == Payload.null.bytes ? nil : output
             run.end(.completed, nil, at: now)
+            code.finish()
             recordEnd()
         case .failure(let failure):
             if failure is RunClosed { return }

@@ -30,6 +30,13 @@ struct RunCode {
     var isLeft = false
 
     var tasks: [Task<Void, Never>] { (task.map { [$0] } ?? []) + branches.values.map(\.task) }
+
+    /// The code has returned. A task keeps its stack for as long as somebody has it, and so does an empty
+    /// dictionary its memory.
+    mutating func finish() {
+        task = nil
+        if steps.isEmpty { steps = [:] }
+    }
 }
 
 /// What becomes of code that waits.

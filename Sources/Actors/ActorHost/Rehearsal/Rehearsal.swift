@@ -81,10 +81,8 @@ private final class RehearsalStore: HostStore {
         actor == self.actor.id && space == .history ? history : []
     }
 
-    func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        [(actor.id, actor.address, 0)]
+    func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
+        [(actor.id, 0)]
     }
 
     func actors(

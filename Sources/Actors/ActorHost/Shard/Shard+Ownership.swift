@@ -61,7 +61,7 @@ extension Shard {
             return
         }
         // Timers and messages are read once in an epoch.
-        do { _ = try store.actor(.partition, in: log.id) } catch {
+        do { _ = try store.items(of: .partition, in: log.id, space: .inbox) } catch {
             if error.mayPass { return readLater(TimerKey(partition: log.id, actor: .partition), error) }
         }
         log.phase = .serving
@@ -103,7 +103,7 @@ extension Shard {
     private func scheduleDue(_ log: PartitionLog) {
         guard settings.rules.contains(.wakesDueActors) else { return }
         do {
-            for due in try store.dueActors(in: log.id, through: .max, limit: .max) {
+            for due in try store.wakeTimes(in: log.id) {
                 let time = due.wakeAt == WakeTime.nextStart.stored ? 0 : due.wakeAt
                 let key = TimerKey(partition: log.id, actor: due.id)
                 if time <= reading.wall.rawValue, dueAtStart.insert(key).inserted {

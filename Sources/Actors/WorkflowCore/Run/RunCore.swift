@@ -284,6 +284,8 @@ extension RunCore {
     public mutating func end(_ status: RunStatus, _ failure: FailureRecord?, at time: Timestamp) {
         turn(to: status, at: time, failure: failure)
         isClosed = true
+        // Frees its memory.
+        if steps.isEmpty { steps = [:] }
     }
 
     /// The run's code has failed: what it did is to be undone, then it ends.

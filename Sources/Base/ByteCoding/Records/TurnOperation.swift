@@ -96,8 +96,11 @@ public struct TurnBody: Sendable {
 
     /// - Parameter actor: nil in a record that creates an actor, whose position becomes its identifier, and
     ///   replaces none.
-    public init(actor: ActorID?) {
-        writer = ByteWriter(capacity: 256)
+    public init(actor: ActorID?) { self.init(actor: actor, expecting: 256 - JournalRecord.headerBytes) }
+
+    /// - Parameter byteCount: of the body. The record keeps that memory until it is applied.
+    package init(actor: ActorID?, expecting byteCount: Int) {
+        writer = ByteWriter(capacity: JournalRecord.headerBytes + byteCount)
         // The record's header goes in front, so that the body need not be copied behind it.
         writer.raw(repeatElement(0, count: JournalRecord.headerBytes))
         writer.varint(actor?.rawValue ?? 0)
@@ -180,16 +183,33 @@ public struct TurnBody: Sendable {
     public static func decode(
         _ body: [UInt8]
     ) throws(WireError) -> (actor: ActorID?, operations: [TurnOperation]) {
-        var reader = ByteReader(body)
-        let actor = try reader.varint()
+        var turn = try Reader(body, from: 0)
         var operations: [TurnOperation] = []
-        while !reader.isAtEnd {
-            guard operations.count < operationsMax else {
-                throw .tooLong(what: "turn", count: UInt64(operations.count), limit: UInt64(operationsMax))
-            }
-            operations.append(try decodeOperation(&reader))
+        while let operation = try turn.next() { operations.append(operation) }
+        return (turn.actor, operations)
+    }
+
+    /// Reads the operations of a body one by one, where the body lies.
+    package struct Reader {
+        package let actor: ActorID?
+        private var reader: ByteReader
+        private var count = 0
+
+        package init(_ bytes: [UInt8], from start: Int) throws(WireError) {
+            reader = ByteReader(bytes)
+            _ = try reader.skip(start)
+            let number = try reader.varint()
+            actor = number == 0 ? nil : ActorID(rawValue: number)
         }
-        return (actor == 0 ? nil : ActorID(rawValue: actor), operations)
+
+        package mutating func next() throws(WireError) -> TurnOperation? {
+            guard !reader.isAtEnd else { return nil }
+            guard count < operationsMax else {
+                throw .tooLong(what: "turn", count: UInt64(count), limit: UInt64(operationsMax))
+            }
+            count += 1
+            return try decodeOperation(&reader)
+        }
     }
 
     private static func decodeOperation(_ reader: inout ByteReader) throws(WireError) -> TurnOperation {

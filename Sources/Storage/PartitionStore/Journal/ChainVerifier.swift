@@ -56,7 +56,7 @@ struct ChainVerifier {
     /// - Returns: whether the record is still to be applied.
     mutating func record(_ record: JournalRecord, hash: UInt64) throws(StoreError) -> Bool {
         let index = try known(record.partition)
-        let place = "record \(record.position.rawValue) of partition \(index)"
+        var place: String { "record \(record.position.rawValue) of partition \(index)" }
         guard record.position.rawValue >= 1 else { throw damage("\(place) has no position") }
         if let end = chains[index].end, record.position != end.next {
             throw damage("\(place) follows record \(end.rawValue)")

@@ -124,6 +124,20 @@ extension StateFile {
         return due
     }
 
+    func wakeTimes() throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
+        try attempt { () throws(SQLiteError) in
+            let rows = try connection.statement(
+                "SELECT id, wake FROM actor WHERE wake IS NOT NULL ORDER BY wake, id")
+            defer { rows.reset() }
+            var times: [(id: ActorID, wakeAt: UInt64)] = []
+            while try rows.step() {
+                let id = ActorID(rawValue: UInt64(bitPattern: rows.integer(at: 0)))
+                times.append((id, Self.wake(rows.integer(at: 1))))
+            }
+            return times
+        }
+    }
+
     /// SQLite's integers end before the times do; the last one stands for the last time, which means "at the
     /// next start".
     private static func wake(_ stored: Int64) -> UInt64 { stored == .max ? .max : UInt64(clamping: stored) }

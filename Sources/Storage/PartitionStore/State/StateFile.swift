@@ -53,7 +53,7 @@ final class StateFile {
     }
 
     /// Opens an existing file.
-    /// - Parameter isUnchanging: the file belongs to a backup, and is only read.
+    /// - Parameter isUnchanging: the file belongs to a backup or a snapshot, and is only read.
     init(path: String, what: String, isUnchanging: Bool = false) throws(StoreError) {
         self.path = path
         self.what = what
@@ -147,7 +147,7 @@ final class StateFile {
                 end.time = try reader.fixed()
                 guard record.bytes[1] == JournalRecord.Kind.turn.rawValue else { continue }
                 try coalescer.add(
-                    position: record.position, body: Array(record.bytes[JournalRecord.headerBytes...]))
+                    position: record.position, body: record.bytes, from: JournalRecord.headerBytes)
             }
         } catch {
             throw .damaged(what: "a record of \(what)", detail: error.description)
@@ -160,7 +160,6 @@ final class StateFile {
             }
         }
         applied = end
-        connection.releaseMemory()
     }
 
     private func write(_ end: LogEnd) throws(SQLiteError) {

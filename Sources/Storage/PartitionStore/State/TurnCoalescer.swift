@@ -48,10 +48,11 @@ struct TurnCoalescer {
     private var indexOf: [ActorID: Int] = [:]
 
     /// Adds the turn of the record at `position`.
-    mutating func add(position: LogPosition, body: [UInt8]) throws(WireError) {
-        let (actor, operations) = try TurnBody.decode(body)
-        var index = actor.map { self.index(of: $0) }
-        for operation in operations {
+    /// - Parameter start: where the turn begins in `body`.
+    mutating func add(position: LogPosition, body: [UInt8], from start: Int = 0) throws(WireError) {
+        var turn = try TurnBody.Reader(body, from: start)
+        var index = turn.actor.map { self.index(of: $0) }
+        while let operation = try turn.next() {
             if case .create(let address, let time) = operation {
                 let id = ActorID(rawValue: position.rawValue)
                 let made = self.index(of: id)

@@ -102,16 +102,12 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
         return StoredItem.sorted(tables(partition).items(of: actor, space))
     }
 
-    func dueActors(
-        in partition: PartitionID, through time: UInt64, limit: Int
-    ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        if let base { return try base.dueActors(in: partition, through: time, limit: limit) }
+    func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
+        if let base { return try base.wakeTimes(in: partition) }
         let due = tables(partition).rows.values.compactMap { row in
-            row.stored.wakeAt.map { (id: row.stored.id, address: row.stored.address, wakeAt: $0) }
+            row.stored.wakeAt.map { (id: row.stored.id, wakeAt: $0) }
         }
-        return Array(
-            due.filter { $0.wakeAt <= time }.sorted { ($0.wakeAt, $0.id) < ($1.wakeAt, $1.id) }
-                .prefix(limit))
+        return due.sorted { ($0.wakeAt, $0.id) < ($1.wakeAt, $1.id) }
     }
 
     func actors(
