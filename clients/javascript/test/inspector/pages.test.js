@@ -55,7 +55,9 @@ async function type(page, ...keys) {
       await page.call("Input.dispatchKeyEvent", { type: "keyDown", key, text, windowsVirtualKeyCode: code })
       await page.call("Input.dispatchKeyEvent", { type: "keyUp", key, windowsVirtualKeyCode: code })
     }
-    await pause(60)
+    // A person looks before the next key. Each level of views takes a frame.
+    await page.evaluate(
+      "(async () => { for (let i = 0; i < 4; i++) await new Promise(requestAnimationFrame) })()")
   }
 }
 
@@ -80,6 +82,26 @@ test("by keyboard alone a run is found, gets its message, and is followed to its
   await page.shows("Do to these 1")
   await page.isSound()
   await page.close()
+})
+
+test("keys that come faster than the page is drawn open the actor that they name", async () => {
+  for (const key of ["quick-1", "quick-2"]) await ask(actor(`order/${key}`), "PUT")
+  const page = await open("#/")
+  for (const key of ["quick-1", "quick-2"]) await page.shows(key)
+  for (const key of ["quick-1", "quick-2"]) {
+    const place = await page.evaluate(`{
+      const press = key =>
+        document.activeElement.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }))
+      press("/")
+      document.execCommand("insertText", false, "${key}")
+      press("Enter")
+      location.hash
+    }`)
+    assert.equal(place, `#/actors/order/${key}`)
+    await page.shows("Waits for a message in the queue “approval”")
+  }
+  await page.close()
+  for (const key of ["quick-1", "quick-2"]) await ask(actor(`order/${key}`), "DELETE")
 })
 
 test("messages and inputs are typed into fields of their types, or as JSON", async () => {

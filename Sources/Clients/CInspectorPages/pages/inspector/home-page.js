@@ -5,7 +5,7 @@ import { h } from "./dom.js"
 import { menu } from "./menu.js"
 import { ask, client, follow } from "./node.js"
 import { icon } from "./parts.js"
-import { link, toActor, typedAddress } from "./route.js"
+import { link, parse, toActor, typedAddress } from "./route.js"
 import { glance } from "./sentence.js"
 import { groups } from "./statuses.js"
 import { View } from "./view.js"
@@ -16,6 +16,7 @@ const urgent = ["failed", "stuck", "retrying"]
 /** What was seen stays when one comes back to this page. */
 const census = new Census()
 let next = ""
+const rowOf = actor => ({ ...actor, key: actor.address, parts: actor.key })
 
 /** All actors: how many stand how, and those that a filter names. Property: `query`, the filter. */
 export class HomePage extends View {
@@ -54,7 +55,7 @@ export class HomePage extends View {
   #make() {
     const made = this.#made
     if (made.version === this.#version && made.query === this.query) return made
-    const rows = census.select(this.query).map(actor => ({ ...actor, key: actor.address, parts: actor.key }))
+    const rows = census.select(this.query).map(rowOf)
     const counts = census.counts()
     const sums = /** @type {Record<string, number>} */ ({})
     for (const row of counts.values()) for (const group in row) sums[group] = (sums[group] ?? 0) + row[group]
@@ -98,7 +99,9 @@ export class HomePage extends View {
   }
 
   #filters(rows, sums) {
-    const { kind, group = "", key = "" } = this.query
+    const { kind, group = "" } = this.query
+    // `query` is a frame behind, and would take back what was typed since.
+    const { key = "" } = parse(location.hash).query
     const to = change => link({ query: { ...this.query, ...change } })
     const shown = Object.keys(groups).filter(name => sums[name] || name === group)
     const possible = forMany.filter(name => rows.some(row => fits(name, row.run?.status)))
@@ -127,7 +130,7 @@ export class HomePage extends View {
   /** Opens what was typed, if it is a whole address, or the first actor of the list. */
   #open(text) {
     const typed = typedAddress(text)
-    const [first] = this.#make().rows
+    const [first] = census.select({ ...this.query, key: text }).map(rowOf)
     if (typed) location.hash = link(typed)
     else if (first) this.#choose(first, "enter")
   }

@@ -85,10 +85,18 @@ class Inspector extends View {
     else if (event.key === "?") this.#help()
     else if (event.key === "/") {
       event.preventDefault()
-      if (this.#place.page !== "home") location.hash = "#/"
-      requestAnimationFrame(() => requestAnimationFrame(() =>
-        /** @type {HTMLElement | null} */ (document.querySelector("input[type=search]"))?.focus()))
+      this.#search()
     }
+  }
+
+  /** The next key may come before the next frame, and belongs into the field. */
+  #search() {
+    if (parse(location.hash).page !== "home") location.hash = "#/"
+    this.#place = parse(location.hash)
+    this.showNow()
+    const home = /** @type {View} */ (this.querySelector("home-page"))
+    home.showNow()
+    home.querySelector("input")?.focus()
   }
 
   #close() {

@@ -38,10 +38,14 @@ export class View extends HTMLElement {
     this.#isDue = true
     requestAnimationFrame(() => {
       this.#isDue = false
-      if (!this.isConnected) return
-      show(this, this.render())
-      this.drawn()
+      if (this.isConnected) this.showNow()
     })
+  }
+
+  /** Brings the content onto the page at once. */
+  showNow() {
+    show(this, this.render())
+    this.drawn()
   }
 
   /** Draws again each second, for what tells how long ago something was. */
