@@ -1,5 +1,6 @@
 import ActorHost
 import ByteCoding
+import Foundation
 import Identifiers
 import PartitionStore
 import Synchronization
@@ -39,6 +40,8 @@ final class MovingStore: HostStore {
 
     let base = MemoryStore()
     private let live = Mutex(Live())
+    /// The test and the shard both move records on; each move and its events come before the next one.
+    private let order = NSRecursiveLock()
 
     // MARK: What the test does
 
@@ -69,6 +72,8 @@ final class MovingStore: HostStore {
     /// Makes this node the owner, in a new epoch.
     /// - Parameter time: in place of the last record's.
     func lead(_ partition: PartitionID, time: UInt64? = nil) {
+        order.lock()
+        defer { order.unlock() }
         let (epoch, end, tell) = live.withLock { live in
             var own = live.partitions[partition] ?? Partition()
             own.last = Epoch(rawValue: own.last.rawValue + 1)
@@ -87,6 +92,8 @@ final class MovingStore: HostStore {
     /// - Parameter kept: records that are not committed and are in the log of the next epoch; the others are
     ///   cut off.
     func standDown(_ partition: PartitionID, keeping kept: Int = 0) {
+        order.lock()
+        defer { order.unlock() }
         let (epoch, tell) = live.withLock { live in
             var own = live.partitions[partition] ?? Partition()
             own.epoch = nil
@@ -99,6 +106,8 @@ final class MovingStore: HostStore {
 
     /// Commits what is in the log, or the first records of it.
     func commit(_ partition: PartitionID, _ count: Int? = nil) {
+        order.lock()
+        defer { order.unlock() }
         var events: [PartitionEvent] = []
         let (tell, applies) = live.withLock { live in
             guard var own = live.partitions[partition], let epoch = own.epoch else {
@@ -123,6 +132,8 @@ final class MovingStore: HostStore {
 
     /// What a replica says once the epoch's first record is committed.
     func serve(_ partition: PartitionID) {
+        order.lock()
+        defer { order.unlock() }
         let (epoch, tell) = live.withLock { live in
             live.partitions[partition]?.isServing = true
             return (live.partitions[partition]?.last ?? Epoch(rawValue: 0), live.onEvents)
@@ -132,6 +143,8 @@ final class MovingStore: HostStore {
 
     /// Applies what is committed.
     func apply(_ partition: PartitionID) {
+        order.lock()
+        defer { order.unlock() }
         let (records, tell) = live.withLock { live in
             let records = live.partitions[partition]?.unapplied ?? []
             live.partitions[partition]?.unapplied = []
