@@ -33,19 +33,11 @@ struct UnreadableTablesTests {
         try await node.host.stop()
     }
 
-    @Test("A turn that cannot read its pages stalls the run, which fails nothing", arguments: [false, true])
-    func pages(isCommit: Bool) async throws {
+    @Test("A turn that cannot read its pages stalls the run, which fails nothing")
+    func pages() async throws {
         let node = try MovingNode { workflow, log in
             try await workflow.sleep("nap", for: .seconds(60))
-            if isCommit {
-                try await workflow.step("note") {
-                    1
-                } commit: { turn, _ in
-                    try turn.db.execute("CREATE TABLE notes (text)")
-                }
-            } else {
-                try await workflow.turn("note") { _ = try $0.db.execute("CREATE TABLE notes (text)") }
-            }
+            try await workflow.turn("note") { _ = try $0.db.execute("CREATE TABLE notes (text)") }
             try await workflow.step("ring") { log.note("rung") }
         }
         await node.own()

@@ -87,8 +87,10 @@ extension LiveActor {
 
     // MARK: Hibernation
 
+    /// A busy actor is looked at again after that time, so none at all would keep its shard from sleeping.
     var idleMicros: UInt64 {
-        UInt64(clamping: (shard.settings.idleOverride ?? options.idle).wholeMicroseconds)
+        let micros = UInt64(clamping: (shard.settings.idleOverride ?? options.idle).wholeMicroseconds)
+        return micros < 1_000 && shard.clock.isReal ? 1_000 : micros
     }
 
     /// Whether nothing happens but waiting.

@@ -213,9 +213,6 @@ extension LiveActor {
             record(turn, also: operations) {
                 step.resume(.success(.fresh(value.value)))
             }
-        } catch let error as DatabaseError where error.reason == .unavailable {
-            // The node has failed, not the step, which is tried again as after a crash.
-            stall(error.message)
         } catch {
             // The effect has happened: doing it again would double it, and a run that fails undoes it.
             fail(step, failureRecord(of: error), timedOut: false, after: value)

@@ -72,6 +72,8 @@ extension Shard {
             startsLeft.subtractOne()
         }
         scheduleDue(log)
+        // A manual clock gives the thread no deadline.
+        if !clock.isReal { executor.nudge() }
         log.parkedCalls = [:]
         resumeCalls(of: log)
         onServing(log.id)

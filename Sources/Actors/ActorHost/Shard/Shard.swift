@@ -161,9 +161,8 @@ final class Shard: @unchecked Sendable {
 
     /// How long the thread may wait for work, in microseconds.
     private func deadline() -> UInt64? {
-        guard let next = timers.next() else { return nil }
-        guard next > reading.wall.rawValue else { return 0 }
-        return clock.isReal ? next - reading.wall.rawValue : nil
+        guard let next = timers.next(), clock.isReal else { return nil }
+        return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
     }
 
     /// Actors that were due when their partition was taken over, and have not been woken yet.

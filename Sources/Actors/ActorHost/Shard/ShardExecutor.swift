@@ -345,10 +345,9 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
             guard run(work) else { return .left }
             done += 1
         }
-        let wait = duties.deadline()
         duties.flush()
         if !local.isEmpty || hasArrived { return .busy }
-        return isStopped ? .stopped : .idle(wait: wait)
+        return isStopped ? .stopped : .idle(wait: duties.deadline())
     }
 
     private func nextWork() -> Work? {

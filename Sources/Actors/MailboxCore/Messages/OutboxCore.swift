@@ -149,6 +149,7 @@ public struct OutboxCore: Sendable {
             } else if state.retryAt > now {
                 continue
             }
+            state.retryAt = 0
             var messages: [ActorMessage] = []
             var bytes = 0
             for entry in state.entries {

@@ -1,0 +1,54 @@
+import Apus
+import ClientProtocol
+import Synchronization
+import TestAids
+import Testing
+import TimeAndChance
+import WorkflowTrials
+
+@testable import ActorHost
+
+@Suite("How long a shard sleeps")
+struct DeadlineTests {
+    @Test("W60: a timer that the end of a round sets, as for a resend, wakes the thread")
+    func setByFlush() async {
+        let (executor, flushes) = (ShardExecutor(), HeldArrivals())
+        let duties = ShardExecutor.Duties(
+            begin: {}, flush: { flushes.note("") }, deadline: { flushes.all.count == 1 ? 1_000 : nil })
+        executor.start(
+            name: "test", duties, GuestReports(patience: .max, tell: { _ in }, whenCommitted: { $0(true) }))
+        #expect(await eventually { flushes.all.count > 1 })
+        executor.stop()
+    }
+
+    @Test("An actor without an idle time does not keep its shard awake while a step runs")
+    func withoutIdleTime() async throws {
+        let (clock, log, begun) = (CountingClock(), EffectLog(), ContinuousClock.now)
+        let lab = Lab(log) { workflow, log in
+            try await workflow.step("slow") { try await Task.sleep(for: .milliseconds(300)) }
+            log.note("done")
+        }
+        let host = ActorHost(
+            kinds: try RegistryReader.kinds(of: lab), store: MemoryStore(), clock: clock,
+            settings: HostSettings(shards: 1, idleOverride: .zero), logger: quietLogger()
+        ) { _ in }
+        host.submit(ActorRequest(target: try HeldHost.address("a"), operation: .getOrCreate(input: nil))) {
+            _ in
+        }
+        #expect(await eventually { !log.entries.isEmpty })
+        let rounds = Double(clock.readings.load(ordering: .relaxed))
+        #expect(rounds < 3 * ((ContinuousClock.now - begun) / .milliseconds(1)))
+        try await host.stop()
+    }
+}
+
+private final class CountingClock: HostClock {
+    let readings = Atomic<Int>(0)
+    private let base = SystemClock()
+    var isReal: Bool { true }
+
+    func reading() -> ClockReading {
+        readings.add(1, ordering: .relaxed)
+        return base.reading()
+    }
+}
