@@ -207,8 +207,9 @@ struct GateTests {
         await node.settle()
         for round in 1...3 {
             for key in ["a", "b", "c", "d"] {
+                let before = node.arrivals.all.count
                 try node.submit("add", .action("add", input: Payload("1")), key: key)
-                let seen = await node.arrivals(node.arrivals.all.count + 1)
+                let seen = await node.arrivals(before + 1)
                 #expect(seen.last == "add: \(round)")
             }
         }

@@ -5,6 +5,7 @@ import Identifiers
 import Logging
 import Synchronization
 import TestAids
+import Testing
 import WorkflowTrials
 
 /// Replies and events in the order in which they came.
@@ -69,7 +70,7 @@ struct HeldHost: Sendable {
 
     /// Waits until that many have arrived.
     func arrivals(_ count: Int) async -> [String] {
-        await eventually { arrivals.all.count >= count }
+        #expect(await eventually { arrivals.all.count >= count })
         await settle()
         return arrivals.all
     }
