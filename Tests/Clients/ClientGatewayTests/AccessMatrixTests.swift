@@ -262,7 +262,7 @@ struct AccessMatrixTests {
                     "POST", "/actors/counter/a/actions/count", "1", headers: headers)
                 refused += answer.status == 429 ? 1 : 0
             }
-            #expect(refused > 0)
+            #expect(refused > 10)
         }
     }
 
