@@ -24,6 +24,11 @@ enum MisnamedGroups {
 
     /// By the name that the compiler gives a structure in a type that is no generic one.
     private static func nested(_ name: String, in type: any Any.Type) -> (any Any.Type)? {
+        #if DEBUG
         _mangledTypeName(type).flatMap { _typeByName("\($0)\(name.utf8.count)\(name)V") }
+        #else
+        // Each miss searches all types of the program, which delays the start.
+        nil
+        #endif
     }
 }

@@ -25,8 +25,7 @@ public final class ApusConnection: Sendable {
         var timerAt: Duration?
         var observers: [UInt64: AsyncStream<ConnectionStatus>.Continuation] = [:]
         var nextObserver: UInt64 = 0
-        var masks: SystemRandomNumberGenerator = .init()
-        var maskWord: UInt64 = 0
+        var masks = MaskingKeys()
         var scratch: [UInt8] = []
     }
 
@@ -312,11 +311,7 @@ extension ApusConnection.State {
     private mutating func append(_ frame: ClientFrame, to link: LinkID) {
         scratch.removeAll(keepingCapacity: scratch.capacity <= 64 << 10)
         frame.encode(into: &scratch)
-        // One draw of the system's generator serves two frames.
-        if maskWord == 0 { maskWord = masks.next() }
-        let mask = UInt32(truncatingIfNeeded: maskWord)
-        maskWord >>= 32
         guard let place = sockets.index(forKey: link) else { return }
-        MaskedFrames.append(opcode: 1, scratch, mask: mask, to: &sockets.values[place].output)
+        MaskedFrames.append(opcode: 1, scratch, mask: masks.next(), to: &sockets.values[place].output)
     }
 }

@@ -142,7 +142,7 @@ final class ConnectionSocket: ChannelInboundHandler {
         switch frame.opcode {
         case .text, .continuation:
             guard message.count + frame.length <= messageBytesMax else { return fail(context) }
-            message.append(contentsOf: frame.data.readableBytesView)
+            frame.data.withUnsafeReadableBytes { message.append(contentsOf: $0) }
             guard frame.fin else { return }
             guard let frame = received() else { return fail(context) }
             burst.append(frame)

@@ -77,6 +77,10 @@ public final class ActorHost: ActorService {
         _ items: [Item], _ shards: [Shard], _ partition: (Item) -> PartitionID,
         _ body: @escaping @Sendable (Shard, [Item]) -> Void
     ) {
+        if items.count == 1 {
+            let shard = shards[Int(partition(items[0]).rawValue) % shards.count]
+            return shard.executor.post { body(shard, items) }
+        }
         var shares = [[Item]](repeating: [], count: shards.count)
         for item in items { shares[Int(partition(item).rawValue) % shards.count].append(item) }
         for (shard, own) in zip(shards, shares) where !own.isEmpty {

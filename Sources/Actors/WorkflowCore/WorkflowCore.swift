@@ -321,6 +321,7 @@ public struct WorkflowCore: Sendable {
     public func path(of node: Node) -> HistoryPath {
         var index = Int(node.index)
         let depth = items[index].depth
+        if depth == 1 { return HistoryPath([items[index].component]) }
         var components = [PathComponent](repeating: items[index].component, count: depth)
         for place in stride(from: depth - 2, through: 0, by: -1) {
             index = Int(items[index].parent)

@@ -38,7 +38,6 @@ static inline void apus_release_buffers(SSL_CTX *context) {
 }
 
 static inline long apus_bio_contents(BIO *bio, char **bytes) { return BIO_get_mem_data(bio, bytes); }
-static inline void apus_bio_empty(BIO *bio) { (void)BIO_reset(bio); }
 
 static inline EVP_PKEY *apus_generate_ed25519(void) { return EVP_PKEY_Q_keygen(NULL, NULL, "ED25519"); }
 

@@ -11,37 +11,32 @@ package final class TLSSession {
 
     /// The `SSL` of OpenSSL, for questions about the peer and about errors.
     package let handle: OpaquePointer
-    private let incoming: OpaquePointer
-    private let outgoing: OpaquePointer
+    private let incoming = CiphertextQueue()
+    private let outgoing = CiphertextQueue()
     package private(set) var isEstablished = false
 
     /// - Parameter context: an `SSL_CTX`. Nil if there is no memory.
     package init?(_ context: OpaquePointer, isDialler: Bool) {
         guard let made = SSL_new(context) else { return nil }
-        guard let incoming = BIO_new(BIO_s_mem()), let outgoing = BIO_new(BIO_s_mem()) else {
+        let (reader, writer) = (incoming.makeBIO(), outgoing.makeBIO())
+        // The session owns both from here on.
+        SSL_set_bio(made, reader, writer)
+        guard reader != nil, writer != nil else {
             SSL_free(made)
             return nil
         }
         handle = made
-        self.incoming = incoming
-        self.outgoing = outgoing
-        // The session owns both from here on.
-        SSL_set_bio(handle, incoming, outgoing)
         if isDialler { SSL_set_connect_state(handle) } else { SSL_set_accept_state(handle) }
     }
 
     deinit { SSL_free(handle) }
 
     /// Ciphertext came from the peer.
-    package func receive(_ bytes: UnsafeRawBufferPointer) -> Bool {
-        BIO_write(incoming, bytes.baseAddress, Int32(bytes.count)) == Int32(bytes.count)
-    }
+    package func receive(_ bytes: UnsafeRawBufferPointer) { incoming.append(bytes) }
 
     /// Goes on with the handshake as far as what was received allows.
     package func handshake() -> Progress {
-        // The queue belongs to the thread, and SSL_get_error reads it: what other connections left would be
-        // taken for this one's.
-        ERR_clear_error()
+        clearErrors()
         let code = SSL_do_handshake(handle)
         guard code != 1 else {
             isEstablished = true
@@ -60,7 +55,9 @@ package final class TLSSession {
 
     /// Decrypts what has come, at most one record at a time.
     package func read(into buffer: UnsafeMutableRawBufferPointer) -> Reading {
-        ERR_clear_error()
+        // OpenSSL would allocate the buffer of a record only to find that out.
+        if incoming.bytes.isEmpty, SSL_has_pending(handle) == 0 { return .nothing }
+        clearErrors()
         let count = SSL_read(handle, buffer.baseAddress, Int32(buffer.count))
         if count > 0 { return .bytes(Int(count)) }
         if SSL_get_error(handle, count) == SSL_ERROR_ZERO_RETURN { return .closed }
@@ -69,24 +66,24 @@ package final class TLSSession {
 
     /// Encrypts all of the bytes, in records of 16 KiB.
     package func write(_ bytes: UnsafeRawBufferPointer) -> Bool {
-        ERR_clear_error()
+        clearErrors()
         return SSL_write(handle, bytes.baseAddress, Int32(bytes.count)) == Int32(bytes.count)
     }
 
     /// Says that nothing more will be written.
     package func shutdown() {
-        ERR_clear_error()
+        clearErrors()
         if isEstablished { _ = SSL_shutdown(handle) }
     }
 
     /// The ciphertext for the peer, which stays until `clearOutput`.
-    package var output: UnsafeRawBufferPointer {
-        var start: UnsafeMutablePointer<CChar>?
-        let count = apus_bio_contents(outgoing, &start)
-        return UnsafeRawBufferPointer(start: start, count: max(0, count))
-    }
+    package var output: UnsafeRawBufferPointer { outgoing.bytes }
 
-    package func clearOutput() { apus_bio_empty(outgoing) }
+    package func clearOutput() { outgoing.removeAll() }
+
+    /// The queue of errors belongs to the thread, and `SSL_get_error` reads it: what other connections left
+    /// would be taken for this one's. Looking costs less than clearing.
+    private func clearErrors() { if ERR_peek_error() != 0 { ERR_clear_error() } }
 
     private func isWaiting(_ code: Int32) -> Bool {
         let error = SSL_get_error(handle, code)

@@ -47,7 +47,7 @@ enum WebSocketBytes {
     /// Appends the unmasked payload of a client's frame to `bytes` (RFC 6455 section 5.3).
     static func appendPayload(of frame: WebSocketFrame, to bytes: inout [UInt8]) {
         let start = bytes.count
-        bytes.append(contentsOf: frame.data.readableBytesView)
+        frame.data.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
         guard let mask = frame.maskKey else { return }
         let key = (mask[0], mask[1], mask[2], mask[3])
         var index = start

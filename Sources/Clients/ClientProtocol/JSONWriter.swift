@@ -23,19 +23,23 @@ public enum JSONWriter {
 
     /// Appends a whole number in decimal.
     public static func append(integer: UInt64, to bytes: inout [UInt8]) {
-        guard integer >= 10 else { return bytes.append(UInt8(ascii: "0") + UInt8(integer)) }
-        var value = integer
-        let start = bytes.count
-        while value > 0 {
-            bytes.append(UInt8(ascii: "0") + UInt8(value % 10))
-            value /= 10
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 20) { digits in
+            var (value, start) = (integer, digits.count)
+            repeat {
+                start -= 1
+                digits[start] = UInt8(ascii: "0") + UInt8(value % 10)
+                value /= 10
+            } while value > 0
+            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: digits[start...]))
         }
-        bytes[start...].reverse()
     }
 
     /// Appends text that is JSON already.
     @inline(__always)
-    public static func append(raw: String, to bytes: inout [UInt8]) { bytes.append(contentsOf: raw.utf8) }
+    public static func append(raw: String, to bytes: inout [UInt8]) {
+        var raw = raw
+        raw.withUTF8 { bytes.append(contentsOf: $0) }
+    }
 
     /// Appends `{"group":…,"code":…,"message":…,"metadata":{…}}`, the metadata in the order of its names.
     public static func append(error: ActorError, to bytes: inout [UInt8]) {

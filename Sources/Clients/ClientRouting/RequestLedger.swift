@@ -105,10 +105,11 @@ package struct RequestLedger {
     }
 
     private mutating func acknowledge() {
-        while first < inOrder.count, pending[inOrder[first].id] == nil { first += 1 }
+        while first < inOrder.count, pending.index(forKey: inOrder[first].id) == nil { first += 1 }
         acknowledged = (first < inOrder.count ? inOrder[first].sequence : nextSequence) - 1
         guard inOrder.count > 2 * pending.count + 64 else { return }
-        inOrder.removeAll { pending[$0.id] == nil }
+        inOrder.removeFirst(first)
+        inOrder.removeAll { pending.index(forKey: $0.id) == nil }
         first = 0
     }
 

@@ -68,8 +68,7 @@ package final class TLSHandler: ChannelDuplexHandler {
 
     package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard !isOver, !hasSaidAll else { return }
-        let isTaken = unwrapInboundIn(data).withUnsafeReadableBytes { session.receive($0) }
-        guard isTaken else { return fail(context, "TLS takes no more bytes", isOfHandshake: false) }
+        unwrapInboundIn(data).withUnsafeReadableBytes { session.receive($0) }
         if !session.isEstablished { secure(context) }
         while session.isEstablished, !isOver, !hasSaidAll {
             var buffer = context.channel.allocator.buffer(capacity: Self.recordBytes)

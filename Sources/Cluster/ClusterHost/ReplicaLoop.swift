@@ -186,13 +186,14 @@ actor ReplicaLoop {
             for read in content.reads { read.reply(false) }
             return
         }
+        let now = now
         if content.persisted > 0 {
             synced(content.persisted)
             replication?.persisted(batch: content.persisted, now: now)
         }
         replication?.append(content.records.map { ($0.partition, LogRecord($0)) }, now: now)
         for (partition, event) in content.logs { replication?.handle(event, of: partition, now: now) }
-        confirm(content.reads)
+        if !content.reads.isEmpty { confirm(content.reads) }
         finishRound()
     }
 

@@ -32,6 +32,8 @@ public struct FrameCatalog: Hashable, Sendable {
     }
 
     private var entries: [Entry?] = Array(repeating: nil, count: 256)
+    /// By kind, a bit for each of its lanes: every frame is looked up here.
+    private var laneBits = [UInt8](repeating: 0, count: 256)
 
     /// Fails when two entries ask for one number.
     public init(_ entries: [Entry]) throws(Conflict) {
@@ -39,6 +41,7 @@ public struct FrameCatalog: Hashable, Sendable {
             guard !entry.kind.isOfMesh else { throw .reserved(entry) }
             if let other = self.entries[Int(entry.kind.rawValue)] { throw .taken(entry, by: other) }
             self.entries[Int(entry.kind.rawValue)] = entry
+            for lane in entry.lanes { laneBits[Int(entry.kind.rawValue)] |= 1 << lane.rawValue }
         }
     }
 
@@ -46,7 +49,8 @@ public struct FrameCatalog: Hashable, Sendable {
 
     /// Why a frame of that kind may not travel on the lane; nil if it may.
     public func objection(to kind: FrameKind, on lane: MeshLane) -> String? {
+        if laneBits[Int(kind.rawValue)] & 1 << lane.rawValue != 0 { return nil }
         guard let entry = entry(of: kind) else { return "frames of kind \(kind.rawValue) are not registered" }
-        return entry.lanes.contains(lane) ? nil : "frames of \(entry.name) do not travel on lane \(lane)"
+        return "frames of \(entry.name) do not travel on lane \(lane)"
     }
 }

@@ -56,9 +56,11 @@ extension MeshCore {
     }
 
     private mutating func noteProgress(_ id: LinkID, _ now: Duration) {
-        guard let queue = links[id]?.queue else { return }
-        links[id]?.deadlines.wrote(isDone: queue.inFlightBytes == 0, now: now)
-        if queue.isEmpty, links[id]?.phase == .leaving { effects.append(.finish(id)) }
+        let isDone = links[id]?.queue.inFlightBytes == 0
+        links[id]?.deadlines.wrote(isDone: isDone, now: now)
+        if case .leaving = links.phase(of: id), links[id]?.queue.isEmpty == true {
+            effects.append(.finish(id))
+        }
     }
 
     mutating func pauseReading(_ node: NodeID, _ lane: MeshLane, _ isPaused: Bool, _ now: Duration) {

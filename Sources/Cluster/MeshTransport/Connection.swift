@@ -174,7 +174,7 @@ extension Connection: TCPSocketOwner {
             transport?.linkReceived(id, bytes)
             return
         }
-        guard session.receive(bytes) else { return fail("TLS takes no more bytes") }
+        session.receive(bytes)
         if state == .securing { goOnSecuring() }
         while state == .open {
             switch session.read(into: buffers.decrypted) {

@@ -245,16 +245,18 @@ public actor MeshTransport {
         let ids = unflushed
         unflushed = []
         for id in ids {
-            connections[id]?.isListed = false
-            flush(id)
+            guard let connection = connections[id] else { continue }
+            connection.isListed = false
+            flush(connection)
         }
         arm()
     }
 
-    private func flush(_ id: LinkID) {
+    private func flush(_ connection: Connection) {
+        let id = connection.id
         let size = context == nil ? buffers.outgoing.count : SharedBuffers.encryptedAtOnce
         let space = UnsafeMutableRawBufferPointer(rebasing: buffers.outgoing[..<size])
-        while let connection = connections[id], connection.canWrite {
+        while connection.canWrite {
             let now = EventLoop.now
             let count = core.fill(space, for: id, now: now)
             guard count > 0 else { return }

@@ -25,7 +25,10 @@ public struct NodeReplication: Sendable {
     /// Partitions that something has happened to in this round.
     private var dirty: [PartitionID] = []
     private var isDirty: [Bool] = []
-    private var writes: [(partition: PartitionID, ticket: UInt64, write: LogWrite)] = []
+    /// Of one event; empty between events.
+    private var effects: [ReplicaEffect] = []
+    private var writes: [(partition: PartitionID, write: LogWrite)] = []
+    private var tickets: [(partition: PartitionID, ticket: UInt64)] = []
     private var actions: [(partition: PartitionID, effect: ReplicaEffect)] = []
     private var outbox: [NodeID: [ReplicationFrame.Group]] = [:]
     private var batches = Deque<(batch: UInt64, tickets: [(partition: PartitionID, ticket: UInt64)])>()
@@ -41,12 +44,12 @@ public struct NodeReplication: Sendable {
     }
 
     public mutating func handle(_ event: ReplicaEvent, of partition: PartitionID, now: UInt64) {
-        guard let effects = replicas.handle(event, of: partition, now: now) else { return }
+        guard replicas.handle(event, of: partition, now: now, &effects) else { return }
         if !isDirty[Int(partition.rawValue)] {
             isDirty[Int(partition.rawValue)] = true
             dirty.append(partition)
         }
-        take(effects, partition)
+        takeEffects(of: partition)
     }
 
     /// Time, or a change of a link. Only owners do anything about either; in a cluster at rest, telling
@@ -75,21 +78,23 @@ public struct NodeReplication: Sendable {
 
     /// Takes out what the events since the last round have led to.
     public mutating func finishRound(now: UInt64) -> Round {
-        for partition in dirty.sorted() {
+        guard !dirty.isEmpty else { return Round() }
+        dirty.sort()
+        for partition in dirty {
             isDirty[Int(partition.rawValue)] = false
-            if let effects = replicas.handle(.flush, of: partition, now: now) { take(effects, partition) }
+            if replicas.handle(.flush, of: partition, now: now, &effects) { takeEffects(of: partition) }
         }
         dirty.removeAll(keepingCapacity: true)
         var round = Round()
         if !writes.isEmpty {
             round.batch = nextBatch
             nextBatch += 1
-            round.writes = writes.map { ($0.partition, $0.write) }
+            round.writes = writes
             batches.append((round.batch, lastTickets()))
-            writes.removeAll(keepingCapacity: true)
+            writes = []
+            tickets.removeAll(keepingCapacity: true)
         }
-        round.actions = actions
-        actions.removeAll(keepingCapacity: true)
+        swap(&round.actions, &actions)
         for node in outbox.keys.sorted() {
             for frame in Self.frames(outbox[node] ?? []) { round.frames.append((node, frame)) }
         }
@@ -99,18 +104,23 @@ public struct NodeReplication: Sendable {
 
     /// The last ticket of each partition.
     private func lastTickets() -> [(partition: PartitionID, ticket: UInt64)] {
-        var tickets: [(partition: PartitionID, ticket: UInt64)] = []
-        for write in writes.sorted(by: { ($0.partition, $0.ticket) < ($1.partition, $1.ticket) }) {
-            if tickets.last?.partition == write.partition { tickets.removeLast() }
-            tickets.append((write.partition, write.ticket))
+        var last: [(partition: PartitionID, ticket: UInt64)] = []
+        last.reserveCapacity(tickets.count)
+        for next in tickets.sorted(by: <) {
+            if last.last?.partition == next.partition { last.removeLast() }
+            last.append(next)
         }
-        return tickets
+        return last
     }
 
-    private mutating func take(_ effects: [ReplicaEffect], _ partition: PartitionID) {
+    private mutating func takeEffects(of partition: PartitionID) {
+        guard !effects.isEmpty else { return }
+        defer { effects.removeAll(keepingCapacity: true) }
         for effect in effects {
             switch effect {
-            case .persist(let ticket, let write): writes.append((partition, ticket, write))
+            case .persist(let ticket, let write):
+                writes.append((partition, write))
+                tickets.append((partition, ticket))
             case .send(let message, let node):
                 outbox[node, default: []].append(
                     ReplicationFrame.Group(partition: partition, message: message))
@@ -120,6 +130,11 @@ public struct NodeReplication: Sendable {
     }
 
     private static func frames(_ groups: [ReplicationFrame.Group]) -> [ReplicationFrame] {
+        if groups.count <= ReplicationFrame.groupsMax,
+            groups.reduce(0, { $0 + $1.message.recordBytes }) <= frameBytesMax
+        {
+            return [ReplicationFrame(groups)]
+        }
         var frames: [ReplicationFrame] = []
         var current: [ReplicationFrame.Group] = []
         var bytes = 0

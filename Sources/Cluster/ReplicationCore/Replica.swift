@@ -68,6 +68,12 @@ public struct Replica: Sendable {
     /// - Parameter now: microseconds of a clock that only moves forward.
     public mutating func handle(_ event: ReplicaEvent, now: UInt64) -> [ReplicaEffect] {
         var effects: [ReplicaEffect] = []
+        handle(event, now: now, &effects)
+        return effects
+    }
+
+    /// Appends the effects, so that one array serves many events.
+    mutating func handle(_ event: ReplicaEvent, now: UInt64, _ effects: inout [ReplicaEffect]) {
         switch event {
         case .configured(let configuration): configure(configuration, now, &effects)
         case .changeRefused(let change): refused(change, &effects)
@@ -92,7 +98,6 @@ public struct Replica: Sendable {
         case .tick: tick(now, &effects)
         case .flush: flush(now, &effects)
         }
-        return effects
     }
 
     // MARK: Decisions of the control plane

@@ -27,9 +27,11 @@ public struct ReplicaTable: Sendable {
         slots[index] = replica
     }
 
-    /// - Returns: nil if there is no such replica.
-    mutating func handle(_ event: ReplicaEvent, of partition: PartitionID, now: UInt64) -> [ReplicaEffect]? {
+    /// - Returns: false if there is no such replica.
+    mutating func handle(
+        _ event: ReplicaEvent, of partition: PartitionID, now: UInt64, _ effects: inout [ReplicaEffect]
+    ) -> Bool {
         let index = Int(partition.rawValue)
-        return index < slots.count ? slots[index]?.handle(event, now: now) : nil
+        return index < slots.count && slots[index]?.handle(event, now: now, &effects) != nil
     }
 }

@@ -47,6 +47,7 @@ public struct ReplicationFrame: Hashable, Sendable {
         }
         let count = try reader.count("replication groups", limit: groupsMax)
         var groups: [Group] = []
+        groups.reserveCapacity(min(count, 256))
         for _ in 0..<count {
             let partition = try reader.partition()
             groups.append(Group(partition: partition, message: try .read(&reader, of: partition)))

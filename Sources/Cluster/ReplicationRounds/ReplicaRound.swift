@@ -28,6 +28,7 @@ public struct ReplicaRound: Sendable {
         if !writes.isEmpty { environment.write(writes, batch: batch) }
         for (node, frame) in frames { environment.send(frame, to: node) }
         var committed: [(partition: PartitionID, position: LogPosition)] = []
+        committed.reserveCapacity(actions.count)
         var requests: [MembershipRequest] = []
         for action in actions {
             switch action.effect {

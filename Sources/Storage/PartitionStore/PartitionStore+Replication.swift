@@ -40,6 +40,7 @@ extension PartitionStore {
         precondition(!writes.isEmpty, "batch \(batch) is empty")
         guard stopping.error == nil else { return }
         var entries: [JournalEntry] = []
+        entries.reserveCapacity(writes.count)
         for (partition, write) in writes {
             switch write {
             case .adopt(let epoch):

@@ -38,7 +38,7 @@ struct ChecksumTests {
         }
     }
 
-    @Test(arguments: [3_071, 3_072, 3_073, 4_095, 6_144, 10_003])
+    @Test(arguments: [3_071, 3_072, 3_073, 4_095, 6_143, 6_144, 6_149, 10_003, 12_288, 65_524])
     func crc32cOfLongInputsIsTheSame(count: Int) {
         var random = SplitMix64(seed: UInt64(count))
         let bytes = (0..<count).map { _ in UInt8.random(in: 0...255, using: &random) }

@@ -21,7 +21,7 @@ final class TLSClient: @unchecked Sendable {
     func greet(as identity: NodeIdentity) throws {
         while case .waiting = session.handshake() {
             flush()
-            socket.read().withUnsafeBytes { _ = session.receive($0) }
+            socket.read().withUnsafeBytes { session.receive($0) }
         }
         let hello = Frame(.hello, Hello(identity, lane: .data).payload).encoded(on: .control)
         hello.withUnsafeBytes { _ = session.write($0) }

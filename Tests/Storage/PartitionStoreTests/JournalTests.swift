@@ -73,9 +73,8 @@ import Testing
         #expect(verifier.end(of: 0) == log.end)
     }
 
-    private func record(_ sealed: SealedRecord) throws -> (JournalRecord, hash: UInt64) {
-        var reader = ByteReader(sealed.bytes)
-        return try JournalRecord.decode(&reader, from: sealed.bytes)
+    private func record(_ sealed: SealedRecord) throws -> (JournalRecord.Header, hash: UInt64) {
+        try JournalRecord.verify(sealed.bytes)
     }
 
     private func verify(_ records: [SealedRecord], applied: LogEnd = .empty) throws -> [Bool] {

@@ -157,8 +157,7 @@ import Testing
         func verify(cutAfter position: UInt64, applied: LogEnd) throws {
             var verifier = ChainVerifier(applied: [applied])
             for sealed in records {
-                var reader = ByteReader(sealed.bytes)
-                let (record, hash) = try JournalRecord.decode(&reader, from: sealed.bytes)
+                let (record, hash) = try JournalRecord.verify(sealed.bytes)
                 _ = try verifier.record(record, hash: hash)
             }
             try verifier.truncate(log.partition, after: LogPosition(rawValue: position))

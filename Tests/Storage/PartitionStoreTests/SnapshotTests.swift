@@ -399,8 +399,7 @@ import Testing
             let (sixth, applied) = (next.create("6"), next.end)
             var verifier = ChainVerifier(applied: [applied])
             func add(_ sealed: SealedRecord) throws {
-                var reader = ByteReader(sealed.bytes)
-                let (record, hash) = try JournalRecord.decode(&reader, from: sealed.bytes)
+                let (record, hash) = try JournalRecord.verify(sealed.bytes)
                 _ = try verifier.record(record, hash: hash)
             }
             try add(first)

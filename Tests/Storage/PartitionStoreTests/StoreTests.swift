@@ -1,4 +1,5 @@
 import ByteCoding
+import DequeModule
 import Foundation
 import Identifiers
 import SQLiteDriver
@@ -265,6 +266,26 @@ import Testing
         }
         try store.close()
         #expect(!isLocked(scratch.sub("data/parts/0000/state.db")))
+    }
+
+    @Test(arguments: [(busy: 3, closed: 0), (busy: 2, closed: 2), (busy: 0, closed: 4)])
+    func `Unused tables stay open while they are the minority`(busy: Int, closed: Int) throws {
+        let scratch = Scratch()
+        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        defer { try? store.close() }
+        try FileManager.default.createDirectory(atPath: scratch.sub("own"), withIntermediateDirectories: true)
+        let tables = TableSet(partitionCount: 4, parts: scratch.sub("own"), openMax: 16)
+        defer { tables.end() }
+        for index in 0..<4 {
+            var log = LogMaker(numericCast(index))
+            _ = try tables[index].apply([log.create("a")], template: store.applier.template)
+        }
+        var marks: Deque<UInt64> = []
+        for _ in 0...TableSet.intervalsUntilClosed {
+            for index in 0..<busy { #expect(try tables[index].claim()) }
+            _ = tables.closeUnused(&marks)
+        }
+        #expect(tables.openCount == 4 - closed)
     }
 
     /// Whether SQLite in another process would be refused its shared lock.

@@ -119,7 +119,8 @@ final class PartitionLog {
 
     /// Takes out the next thing that may happen now.
     func popReleased() -> Release? {
-        guard let first = gate.first, first.position <= committed else { return nil }
+        // `first` would retain a release that still waits, whose memory is seldom in the cache.
+        guard !gate.isEmpty, gate[0].position <= committed else { return nil }
         return gate.removeFirst().release
     }
 

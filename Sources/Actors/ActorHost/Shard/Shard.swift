@@ -24,6 +24,11 @@ final class Shard: @unchecked Sendable {
     struct TimerKey: Hashable, Sendable {
         var partition: PartitionID
         var actor: ActorID
+
+        /// One word, because a start hashes the keys of all sleepers several times.
+        func hash(into hasher: inout Hasher) {
+            hasher.combine(actor.rawValue << 16 ^ UInt64(partition.rawValue))
+        }
     }
 
     let index: Int

@@ -7,7 +7,9 @@ public enum RunStatus: UInt8, Sendable, CaseIterable {
     /// The actor is gone with its run; stored only where the memory of its requests outlives it (A13).
     case destroyed
 
-    public var name: String { "\(self)" }
+    public var name: String { Self.names[Int(rawValue) - 1] }
+    /// Reflection is too slow for each description of an actor.
+    private static let names = allCases.map { "\($0)" }
 
     /// Whether the run waits for people, and for nothing else.
     public var standsStill: Bool { self == .stalled || self == .paused }

@@ -21,7 +21,7 @@ extension JournalRecord {
     }
 
     /// The same for the record at the reader's place, with the place of its body.
-    static func verify(
+    package static func verify(
         _ reader: inout ByteReader, from bytes: [UInt8]
     ) throws(WireError) -> (header: Header, body: Range<Int>, hash: UInt64) {
         let start = reader.offset

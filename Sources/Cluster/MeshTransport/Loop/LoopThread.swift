@@ -37,7 +37,9 @@ package final class LoopThread: @unchecked Sendable {
     private let threadID = Atomic<UInt>(0)
     private weak var owner: EventLoop?
     private var work: [Work] = []
-    private var endsOfRound: [@Sendable () -> Void] = []
+    private var endsOfRound: [Work] = []
+    /// Empty; keeps its capacity from round to round.
+    private var spare: [Work] = []
     /// Rounds of jobs between two polls, so that jobs that make jobs do not keep sockets waiting.
     private static let roundsMax = 16
 
@@ -167,30 +169,32 @@ package final class LoopThread: @unchecked Sendable {
         let executor = owner.asUnownedSerialExecutor()
         var rounds = 0
         while rounds < Self.roundsMax, !work.isEmpty || !endsOfRound.isEmpty {
-            var running: [Work] = []
-            swap(&running, &work)
-            for piece in running {
-                switch piece {
-                case .job(let job): job.runSynchronously(on: executor)
-                case .call(let body): body()
-                }
-            }
-            if work.isEmpty { flushRound() }
+            run(take(&work), on: executor)
+            if work.isEmpty { run(take(&endsOfRound), on: executor) }
             rounds += 1
         }
-        flushRound()
+        run(take(&endsOfRound), on: executor)
         if work.isEmpty { uv_idle_stop(idle) } else { uv_idle_start(idle) { _ in } }
     }
 
-    private func flushRound() {
-        guard !endsOfRound.isEmpty else { return }
-        var ends: [@Sendable () -> Void] = []
-        swap(&ends, &endsOfRound)
-        for end in ends { end() }
+    private func take(_ list: inout [Work]) -> [Work] {
+        list.isEmpty ? [] : exchange(&list, with: exchange(&spare, with: []))
+    }
+
+    private func run(_ pieces: consuming [Work], on executor: UnownedSerialExecutor) {
+        guard !pieces.isEmpty else { return }
+        for index in pieces.indices {
+            switch pieces[index] {
+            case .job(let job): job.runSynchronously(on: executor)
+            case .call(let body): body()
+            }
+        }
+        pieces.removeAll(keepingCapacity: true)
+        spare = pieces
     }
 
     /// Runs `body` once when the jobs of this round are done. On the thread only.
-    func atEndOfRound(_ body: @escaping @Sendable () -> Void) { endsOfRound.append(body) }
+    func atEndOfRound(_ body: @escaping @Sendable () -> Void) { endsOfRound.append(.call(body)) }
 
     private func nameThread() {
         #if os(Linux)

@@ -4,7 +4,7 @@ import Identifiers
 /// Reads the entries of a row whose checksum was proven.
 enum RowEntries {
     enum Entry {
-        case record(JournalRecord, hash: UInt64, bytes: Range<Int>)
+        case record(JournalRecord.Header, hash: UInt64, bytes: Range<Int>)
         case control(ControlEntry)
     }
 
@@ -19,7 +19,7 @@ enum RowEntries {
                 }
                 try visit(.control(control))
             } else {
-                let (record, hash) = try JournalRecord.decode(&reader, from: row)
+                let (record, _, hash) = try JournalRecord.verify(&reader, from: row)
                 try visit(.record(record, hash: hash, bytes: start..<reader.offset))
             }
         }

@@ -54,7 +54,7 @@ struct ChainVerifier {
     }
 
     /// - Returns: whether the record is still to be applied.
-    mutating func record(_ record: JournalRecord, hash: UInt64) throws(StoreError) -> Bool {
+    mutating func record(_ record: JournalRecord.Header, hash: UInt64) throws(StoreError) -> Bool {
         let index = try known(record.partition)
         var place: String { "record \(record.position.rawValue) of partition \(index)" }
         guard record.position.rawValue >= 1 else { throw damage("\(place) has no position") }

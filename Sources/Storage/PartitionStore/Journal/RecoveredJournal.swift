@@ -86,14 +86,15 @@ struct RecoveredJournal {
         mutating func add(_ row: [UInt8], key: UInt64) throws {
             let header = try BatchHeader.decode(row)
             try verifier.row(header, key: key)
-            var ends: [PartitionID: LogPosition] = [:]
+            // Of several marks of a partition, the last one counts.
+            var marks: [DurableMark] = []
             var cuts: [DurableMark] = []
             var others: [PartitionID] = []
             try RowEntries.forEach(row, header) { entry in
                 switch entry {
                 case .record(let record, let hash, let bytes):
                     let isUnapplied = try verifier.record(record, hash: hash)
-                    ends[record.partition] = record.position
+                    marks.append(DurableMark(partition: record.partition, position: record.position))
                     index.add(record.partition, record.position, record.epoch, sequence: key)
                     guard isUnapplied else { return }
                     unapplied[Int(record.partition.rawValue)].append(
@@ -103,14 +104,13 @@ struct RecoveredJournal {
                 case .control(let control):
                     try add(control, key: key)
                     if let position = control.end {
-                        ends[control.partition] = position
+                        marks.append(DurableMark(partition: control.partition, position: position))
                         cuts.append(DurableMark(partition: control.partition, position: position))
                     } else {
                         others.append(control.partition)
                     }
                 }
             }
-            let marks = ends.map { DurableMark(partition: $0.key, position: $0.value) }
             retention.add(sequence: key, bytes: row.count, marks: marks, cuts: cuts, others: others)
         }
 

@@ -25,7 +25,7 @@ struct Retention {
     init(runBytesMax: Int) { self.runBytesMax = runBytesMax }
 
     /// - Parameters:
-    ///   - marks: the last position of each partition in the row.
+    ///   - marks: positions in the order of the row; the last one of a partition counts.
     ///   - cuts: truncations in the row: what earlier rows have behind them need not be applied any more.
     ///   - others: partitions of which the row tells something else.
     mutating func add(

@@ -100,11 +100,14 @@ final class IncomingTables: Sendable {
     /// Puts tables in the place of those that are there, which nobody has open. The journal has said so.
     func putInPlace(_ partition: PartitionID, image: UInt64) throws(StoreError) {
         let home = parts + "/" + PartitionTables.name(of: partition)
-        if !DurableFile.exists(home) { try DurableFile.createDirectory(home, syncName: false) }
-        // The old tables' log must be gone for good before the new ones have their name: it would be taken
-        // for theirs.
-        for suffix in ["-wal", "-shm"] { try DurableFile.remove(home + "/state.db" + suffix) }
-        try DurableFile.syncDirectory(home)
+        if DurableFile.exists(home) {
+            // The old tables' log must be gone for good before the new ones have their name: it would be
+            // taken for theirs.
+            for suffix in ["-wal", "-shm"] { try DurableFile.remove(home + "/state.db" + suffix) }
+            try DurableFile.syncDirectory(home)
+        } else {
+            try DurableFile.createDirectory(home, syncName: false)
+        }
         try DurableFile.rename(path(partition, image: image), to: home + "/state.db")
         for changed in [home, parts, directory] { try DurableFile.syncDirectory(changed) }
     }

@@ -127,6 +127,10 @@ final class Applier: Sendable {
 
     func waitForEnd() { ended.wait() }
 
+    /// For so long a round lets other threads run between two partitions, because requests wait for those.
+    /// Without a limit, busy processors would starve the tables.
+    private var yieldingMax: Duration { interval / 10 }
+
     /// The thread's life; `waitForEnd` returns after it.
     func run() {
         defer { ended.signal() }
@@ -135,7 +139,7 @@ final class Applier: Sendable {
             let now = clock()
             let isRound = now >= nextRound
             if isRound { nextRound = now + interval }
-            switch step(isRound: isRound) {
+            switch step(isRound: isRound, yieldsUntil: isRound ? now + yieldingMax : nil) {
             case .worked: continue
             case .idle: bell.wait(atMost: nextRound - clock())
             case .ended: return
@@ -150,14 +154,14 @@ final class Applier: Sendable {
     }
 
     /// Applies what is urgent, or in a round whatever is committed.
-    func step(isRound: Bool) -> Step {
+    func step(isRound: Bool, yieldsUntil: Duration? = nil) -> Step {
         guard stopping.error == nil else { return .ended }
         let (due, isClosing) = queue.withLock { queue in
             (queue.due(everything: isRound || queue.isClosing), queue.isClosing)
         }
         var apply = due.apply
         do {
-            try round(apply: &apply, sync: due.sync)
+            try round(apply: &apply, sync: due.sync, yieldsUntil: yieldsUntil)
         } catch {
             stopping.fail(error)
             return .ended
@@ -171,7 +175,7 @@ final class Applier: Sendable {
     }
 
     /// - Parameter apply: loses the partitions that have to wait.
-    private func round(apply: inout [Int], sync: [Int]) throws(StoreError) {
+    private func round(apply: inout [Int], sync: [Int], yieldsUntil: Duration?) throws(StoreError) {
         let sync = Set(sync)
         var marks: [DurableMark] = []
         for index in apply {
@@ -199,6 +203,7 @@ final class Applier: Sendable {
                 progress.withLock { $0.synced[index] = synced }
             }
             tables.closeIdle()
+            if let yieldsUntil, clock() < yieldsUntil { sched_yield() }
         }
         guard !marks.isEmpty else { return }
         progress.withLock { $0.tell }?(marks)

@@ -95,14 +95,13 @@ extension StateFile {
             let statement = body == nil ? delete : put
             try statement.bind(actor, at: 1)
             try statement.bind(Int64(key.space), at: 2)
-            try statement.bind(copying: key.id, at: 3)
-            guard let body else {
-                try delete.run()
-                continue
-            }
-            try body.withUnsafeBufferPointer { bytes throws(SQLiteError) in
-                try put.bind(borrowing: bytes, at: 4)
-                try put.run()
+            try key.id.withUnsafeBufferPointer { id throws(SQLiteError) in
+                try statement.bind(borrowing: id, at: 3)
+                guard let body else { return try delete.run() }
+                try body.withUnsafeBufferPointer { bytes throws(SQLiteError) in
+                    try put.bind(borrowing: bytes, at: 4)
+                    try put.run()
+                }
             }
         }
     }

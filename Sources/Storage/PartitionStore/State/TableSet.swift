@@ -41,7 +41,8 @@ struct TableSet: Sendable {
         for entry in oldest { entry.tables.closeIfIdle() }
     }
 
-    /// Closes tables that nobody has used for a while. To be called once in each interval.
+    /// Closes tables that nobody has used for a while, once they are half of the open ones. To be called once
+    /// in each interval.
     /// - Parameter marks: the clock of uses at the ends of the last intervals, kept by the caller.
     /// - Returns: how many were closed.
     func closeUnused(_ marks: inout Deque<UInt64>) -> Int {
@@ -50,6 +51,9 @@ struct TableSet: Sendable {
             return 0
         }
         let unused = tables.filter { $0.openSince.map { $0 <= past } ?? false }
+        // Under a light, even load some are always unused by chance, and their next request would wait for
+        // the opening. Keeping them at most doubles the tables that are open.
+        guard unused.count * 2 >= openCount else { return 0 }
         for tables in unused { tables.closeIfIdle(staysLocked: count <= openMax) }
         return unused.count
     }

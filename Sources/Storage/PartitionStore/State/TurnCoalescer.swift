@@ -8,6 +8,9 @@ struct TurnCoalescer {
         var space: UInt8
         var id: [UInt8]
 
+        /// An array would feed the hasher byte by byte.
+        func hash(into hasher: inout Hasher) { id.withUnsafeBytes { hasher.combine(bytes: $0) } }
+
         static func < (a: Self, b: Self) -> Bool {
             a.space == b.space ? a.id.lexicographicallyPrecedes(b.id) : a.space < b.space
         }
@@ -93,6 +96,8 @@ extension TurnCoalescer.Change {
         case .wake(let time):
             wake = .some(time)
         case .put(let space, let id, let body):
+            // A run puts several: that spares three rehashes.
+            if items.isEmpty { items.reserveCapacity(12) }
             items[TurnCoalescer.ItemKey(space: space.rawValue, id: id)] = body
         case .delete(let space, let id):
             let key = TurnCoalescer.ItemKey(space: space.rawValue, id: id)

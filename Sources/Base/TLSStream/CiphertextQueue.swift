@@ -1,0 +1,70 @@
+import COpenSSL
+
+/// Ciphertext between OpenSSL and a socket, in one direction.
+///
+/// OpenSSL's memory BIO is made for secrets: it zeroes the room for each write, and its whole capacity at
+/// each reset. Ciphertext needs neither.
+final class CiphertextQueue {
+    private var storage = UnsafeMutableRawBufferPointer(start: nil, count: 0)
+    private var unread = 0..<0
+
+    deinit { storage.deallocate() }
+
+    /// Valid until the queue changes.
+    var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: storage[unread]) }
+
+    func append(_ more: UnsafeRawBufferPointer) {
+        if more.count > storage.count - unread.upperBound {
+            let larger = UnsafeMutableRawBufferPointer.allocate(
+                byteCount: (unread.count + more.count) * 3 / 2, alignment: 16)
+            larger.copyMemory(from: bytes)
+            storage.deallocate()
+            (storage, unread) = (larger, 0..<unread.count)
+        }
+        UnsafeMutableRawBufferPointer(rebasing: storage[unread.upperBound...]).copyMemory(from: more)
+        unread = unread.lowerBound..<unread.upperBound + more.count
+    }
+
+    /// Moves as many of the oldest bytes as fit into `target`, and returns their number.
+    func take(into target: UnsafeMutableRawBufferPointer) -> Int {
+        let taken = UnsafeRawBufferPointer(rebasing: bytes.prefix(target.count))
+        target.copyMemory(from: taken)
+        unread = taken.count == unread.count ? 0..<0 : unread.dropFirst(taken.count)
+        return taken.count
+    }
+
+    func removeAll() { unread = 0..<0 }
+
+    // MARK: For OpenSSL
+
+    /// A `BIO` that reads and writes this queue, and must not outlive it. Nil if there is no memory.
+    func makeBIO() -> OpaquePointer? {
+        guard let method = Self.method, let bio = BIO_new(method) else { return nil }
+        BIO_set_data(bio, Unmanaged.passUnretained(self).toOpaque())
+        BIO_set_init(bio, 1)
+        return bio
+    }
+
+    private static func of(_ bio: OpaquePointer?) -> CiphertextQueue {
+        Unmanaged<CiphertextQueue>.fromOpaque(BIO_get_data(bio)).takeUnretainedValue()
+    }
+
+    /// Sound to share: OpenSSL only reads a method.
+    private nonisolated(unsafe) static let method: OpaquePointer? = {
+        guard let method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "ciphertext") else { return nil }
+        BIO_meth_set_write(method) { bio, bytes, count in
+            CiphertextQueue.of(bio).append(UnsafeRawBufferPointer(start: bytes, count: Int(count)))
+            return count
+        }
+        BIO_meth_set_read(method) { bio, bytes, count in
+            let retry = BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY
+            let target = UnsafeMutableRawBufferPointer(start: bytes, count: Int(count))
+            let taken = CiphertextQueue.of(bio).take(into: target)
+            if taken > 0 { BIO_clear_flags(bio, retry) } else { BIO_set_flags(bio, retry) }
+            return taken > 0 ? Int32(taken) : -1
+        }
+        // A source or sink answers 0 to a command that it does not know (BIO_ctrl(3)).
+        BIO_meth_set_ctrl(method) { _, command, _, _ in command == BIO_CTRL_FLUSH ? 1 : 0 }
+        return method
+    }()
+}
