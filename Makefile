@@ -1,6 +1,8 @@
 # Everything a newcomer needs, from a clean clone. `make help` lists the goals.
 
 SECONDS_EACH ?= 10
+BASE ?= HEAD
+PAIRS ?= 10
 MINUTES ?= 10
 LAYOUT ?= three
 BACKUPS ?= backups
@@ -20,7 +22,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 	exit $$status
 
 .DEFAULT_GOAL := help
-.PHONY: help deps run test lint bench bench-peers fuzz guide dist format clean
+.PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist format clean
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check
 
 help: ## Show this list
@@ -37,6 +39,8 @@ run: deps ## Start a node, kill it in the middle of its work, and watch nothing 
 	@.build/release/demo
 
 test: deps lint ## Check the style, build, and run all tests
+	@./Scripts/install-missing python3
+	python3 -B -m doctest Benchmarks/compare.py
 	swift build --build-tests
 	./Scripts/count-instructions
 	./Scripts/run-tests
@@ -48,6 +52,10 @@ lint: ## Say what `make format` would change, and what it cannot mend
 bench: deps ## Measure speed and memory beside the machine's limits
 	@./Scripts/install-missing wrk nginx-light
 	cd Benchmarks && swift run -c release bench
+
+bench-compare: deps ## Measure in turns with the commit BASE: PAIRS=10 times, all or some SECTIONS
+	@./Scripts/install-missing python3 wrk nginx-light
+	Benchmarks/compare.py --pairs $(PAIRS) $(BASE) $(SECTIONS)
 
 bench-peers: deps ## Do the same durable steps with Apus, and with DBOS on SQLite and on PostgreSQL
 	@./Scripts/install-missing python3-venv postgresql strace

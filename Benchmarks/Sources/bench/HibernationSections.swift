@@ -58,12 +58,13 @@ extension Sections {
     @Sendable static func hibernated() async throws -> [Figure] {
         let directory = BenchNode.freshDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        let count = 1_000_000
+        let count = Bench.setting("BENCH_SLEEPERS") ?? 1_000_000
+        let many = count.formatted(.number.locale(Locale(identifier: "en_US")))
         let grown = try child("create", directory, count)
         let fresh = try child("serve", directory, count)
         return [
             Figure(
-                name: "1,000,000 hibernated runs, after a restart", value: fresh.megabytes,
+                name: "node with \(many) hibernated runs, after a restart", value: fresh.megabytes,
                 unit: "MB",
                 limit: fresh.baseline, limitName: "the same node empty, MB", target: "<= 250 MB",
                 reached: fresh.megabytes <= 250),
