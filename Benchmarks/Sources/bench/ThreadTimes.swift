@@ -24,7 +24,7 @@ struct ThreadTimes: Codable {
 
     private static func part(_ name: String) -> String {
         if name.contains("shard") { return "engine and encoding (shards)" }
-        if name.contains("lane") { return "journal: SQLite and fsync (lane)" }
+        if name.contains("journal") { return "journal: SQLite and fsync" }
         if name.contains("apply") { return "tables: SQLite (apply)" }
         if name.contains("mesh") { return "replication, requests, TLS (mesh)" }
         return "clients and the rest"

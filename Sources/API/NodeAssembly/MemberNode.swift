@@ -24,7 +24,7 @@ public final class MemberNode: Sendable {
 
     public let administrator: ClusterAdministrator
     private let gateway: ClientGateway
-    private let service: ServiceInWaiting
+    private let service: DeferredActorService
     private let access: ClusterAccess
     private let backups: BackupsInWaiting
     private let settings: Settings
@@ -56,7 +56,7 @@ public final class MemberNode: Sendable {
     }
 
     private init(
-        administrator: ClusterAdministrator, gateway: ClientGateway, service: ServiceInWaiting,
+        administrator: ClusterAdministrator, gateway: ClientGateway, service: DeferredActorService,
         access: ClusterAccess, backups: BackupsInWaiting, settings: Settings
     ) {
         (self.access, self.backups) = (access, backups)
@@ -81,7 +81,7 @@ public final class MemberNode: Sendable {
         let kinds = try RegistryReader.kinds(of: registry)
         for slip in kinds.flatMap(\.slips) { logger.warning("\(slip)") }
         let directory = try MemberDirectory.open(configuration.dataDirectory)
-        let service = ServiceInWaiting(directory.membership == nil ? .notMember : .startingInCluster)
+        let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)
         func profile(_ port: Int) -> MeshAddress {
             MeshAddress(host: configuration.host, port: UInt16(clamping: port))
         }
@@ -228,5 +228,5 @@ private struct MemberControl: ControlPlane {
     func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? {
         await member.routes(after: version, within: limit)
     }
-    func opinions() async -> [NodeID: Opinion] { await member.gossip.opinions() }
+    func views() async -> [NodeID: MemberView] { await member.gossip.views() }
 }

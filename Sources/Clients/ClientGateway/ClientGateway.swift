@@ -27,14 +27,14 @@ public final class ClientGateway: Sendable {
     public let securePort: Int?
     private let servers: [any Channel]
     private let group: MultiThreadedEventLoopGroup
-    private let inboxes: [LoopInbox]
+    private let inboxes: [LoopWorkQueue]
     private let connections: ConnectionRegistry
     private let departure: Departure
     private let logger: Logger
     private let stopping = Mutex<Task<Void, Never>?>(nil)
 
     private init(
-        servers: [any Channel], group: MultiThreadedEventLoopGroup, inboxes: [LoopInbox],
+        servers: [any Channel], group: MultiThreadedEventLoopGroup, inboxes: [LoopWorkQueue],
         connections: ConnectionRegistry, departure: Departure, logger: Logger
     ) {
         port = servers[0].localAddress?.port ?? 0
@@ -52,7 +52,7 @@ public final class ClientGateway: Sendable {
 
     /// Binds and begins to serve.
     /// - Parameters:
-    ///   - service: what clients reach; a `ServiceInWaiting` if it cannot serve yet.
+    ///   - service: what clients reach; a `DeferredActorService` if it cannot serve yet.
     ///   - cluster: what operators reach below `/cluster`.
     ///   - access: where the tokens of clients are kept.
     ///   - backups: where the node's tables are read.
@@ -69,8 +69,8 @@ public final class ClientGateway: Sendable {
         let limit = max(64, OpenFiles.raiseLimit() - 512)
         let connections = ConnectionRegistry(limit: min(configuration.connectionsMax, limit))
         let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, configuration.threads))
-        var inboxes: [ObjectIdentifier: LoopInbox] = [:]
-        for loop in group.makeIterator() { inboxes[ObjectIdentifier(loop)] = LoopInbox(loop: loop) }
+        var inboxes: [ObjectIdentifier: LoopWorkQueue] = [:]
+        for loop in group.makeIterator() { inboxes[ObjectIdentifier(loop)] = LoopWorkQueue(loop: loop) }
         let context = GatewayContext(
             service: service, cluster: cluster, access: access, backups: backups,
             configuration: configuration, logger: logger)
@@ -190,7 +190,7 @@ public final class ClientGateway: Sendable {
     }
 
     private static func addHandlers(
-        to channel: any Channel, context: GatewayContext, inbox: LoopInbox
+        to channel: any Channel, context: GatewayContext, inbox: LoopWorkQueue
     ) throws {
         let watch = ConnectionWatch(loop: channel.eventLoop, settings: context.configuration.deadlines)
         let activity = ActivityHandler(watch: watch)

@@ -20,7 +20,7 @@ final class EventStream {
     static let comment = ByteBuffer(string: ":\n\n")
 
     private let gateway: GatewayContext
-    private let inbox: LoopInbox
+    private let inbox: LoopWorkQueue
     /// What the client has shown.
     var pass: AccessPass
     private let receiver: NIOLoopBound<any DeliveryReceiver>
@@ -30,7 +30,7 @@ final class EventStream {
     private var outputEvents = 0
 
     init(
-        _ gateway: GatewayContext, _ inbox: LoopInbox, showing pass: AccessPass,
+        _ gateway: GatewayContext, _ inbox: LoopWorkQueue, showing pass: AccessPass,
         deliveringTo receiver: NIOLoopBound<any DeliveryReceiver>
     ) {
         self.gateway = gateway

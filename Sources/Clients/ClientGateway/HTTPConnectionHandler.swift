@@ -35,7 +35,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     let gateway: GatewayContext
-    private let inbox: LoopInbox
+    private let inbox: LoopWorkQueue
     private let activity: ActivityHandler
     private(set) var context: ChannelHandlerContext?
     private var phase = Phase.idle
@@ -45,7 +45,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private(set) var isStopping = false
     var isInBurst = false
 
-    init(gateway: GatewayContext, inbox: LoopInbox, activity: ActivityHandler) {
+    init(gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler) {
         self.gateway = gateway
         self.inbox = inbox
         self.activity = activity

@@ -23,7 +23,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     }
 
     private let gateway: GatewayContext
-    private let inbox: LoopInbox
+    private let inbox: LoopWorkQueue
     private let activity: ActivityHandler
     private let decoder: BoundaryFrameDecoder
     /// Whether messages are binary, and CBOR. What is inside of the node is JSON.
@@ -49,7 +49,8 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     private var heldFrames = CircularBuffer<ClientFrame>(initialCapacity: 1)
 
     init(
-        gateway: GatewayContext, inbox: LoopInbox, activity: ActivityHandler, decoder: BoundaryFrameDecoder,
+        gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler,
+        decoder: BoundaryFrameDecoder,
         pass: AccessPass, isCBOR: Bool
     ) {
         self.pass = pass

@@ -109,13 +109,13 @@ public final class ClusterMember: Sendable {
     let replicas: ReplicaLoop
     private let store: ReplicationDriver
     private let host: any PartitionHost
-    private let switchboard: Switchboard
+    private let router: MeshEventRouter
     private let stopTimeout: Duration
 
     private init(
         control: ControlDriver, service: ClusterService, meshAddress: MeshAddress, replicas: ReplicaLoop,
         store: ReplicationDriver,
-        host: any PartitionHost, carrier: MeshCarrier, gossip: GossipDriver, switchboard: Switchboard,
+        host: any PartitionHost, carrier: MeshCarrier, gossip: GossipDriver, router: MeshEventRouter,
         stopTimeout: Duration
     ) {
         self.carrier = carrier
@@ -127,7 +127,7 @@ public final class ClusterMember: Sendable {
         self.replicas = replicas
         self.store = store
         self.host = host
-        self.switchboard = switchboard
+        self.router = router
         self.stopTimeout = stopTimeout
     }
 
@@ -144,7 +144,7 @@ public final class ClusterMember: Sendable {
     ) async throws -> ClusterMember {
         let identity = store.identity
         var generator = SystemRandomNumberGenerator()
-        let switchboard = Switchboard(logger)
+        let router = MeshEventRouter(logger)
         var mesh = MeshConfiguration(
             NodeIdentity(
                 cluster: identity.cluster, node: identity.node, incarnation: identity.incarnation,
@@ -155,23 +155,23 @@ public final class ClusterMember: Sendable {
         mesh.settings = configuration.mesh
         mesh.dialFrom = configuration.dialFrom
         let transport = try MeshTransport(mesh, on: EventLoop(name: "apus-mesh")) { _, event in
-            switchboard.handle(event)
+            router.handle(event)
         }
         do {
             let address = try await transport.listen(configuration.listen)
             // Nothing is acknowledged from then on.
             let failure = FirstFailure { failure in
-                switchboard.stopReplicas()
+                router.stopReplicas()
                 onFailure(failure)
             }
-            switchboard.setOnTurnedAway { reason in
+            router.setOnTurnedAway { reason in
                 logger.critical("this node stops: \(reason)")
                 failure.tell(reason)
             }
             let control = try Self.control(
                 configuration, identity: identity, address: address,
                 seed: generator.next(upperBound: 1 << 32),
-                store: store, transport: transport, switchboard: switchboard, logger: logger, failure: failure
+                store: store, transport: transport, router: router, logger: logger, failure: failure
             )
             let replicas = ReplicaLoop(
                 store, control: control, settings: configuration.replication(for: identity.ring),
@@ -191,15 +191,15 @@ public final class ClusterMember: Sendable {
             let gossip = GossipDriver(
                 transport, settings: configuration.gossip, seed: generator.next(), logger: logger)
             await control.connect(to: gossip)
-            switchboard.connect(control, replicas, service, carrier, gossip, host)
+            router.connect(control, replicas, service, carrier, gossip, host)
             await transport.schedule(after: ClusterService.tick, every: ClusterService.tick) { _ in
-                switchboard.ticked()
+                router.ticked()
             }
             await replicas.start()
             await control.start()
             return ClusterMember(
                 control: control, service: service, meshAddress: address, replicas: replicas, store: driver,
-                host: host, carrier: carrier, gossip: gossip, switchboard: switchboard,
+                host: host, carrier: carrier, gossip: gossip, router: router,
                 stopTimeout: configuration.stopTimeout)
         } catch {
             await transport.close()
@@ -209,7 +209,7 @@ public final class ClusterMember: Sendable {
 
     private static func control(
         _ configuration: MemberConfiguration, identity: StoreIdentity, address: MeshAddress, seed: UInt64,
-        store: PartitionStore, transport: MeshTransport, switchboard: Switchboard, logger: Logger,
+        store: PartitionStore, transport: MeshTransport, router: MeshEventRouter, logger: Logger,
         failure: FirstFailure
     ) throws -> ControlDriver {
         let replica = ReplicaID(node: identity.node, store: identity.store)
@@ -227,8 +227,8 @@ public final class ClusterMember: Sendable {
                 Controller(me: replica, settings: $0, planner: Planner(limits: configuration.moves))
             }, seed: seed,
             logger: logger, persistIncarnation: { try store.recordIncarnation($0.incarnation) },
-            onRegistered: { switchboard.registered($0, $1) }, onMap: { switchboard.mapChanged($0) },
-            onHandover: { switchboard.handOver($0, $1, $2) },
+            onRegistered: { router.registered($0, $1) }, onMap: { router.mapChanged($0) },
+            onHandover: { router.handOver($0, $1, $2) },
             onFailure: { failure.tell($0) })
         return try ControlDriver(setup, store: consensus, transport: transport)
     }
@@ -242,7 +242,7 @@ public final class ClusterMember: Sendable {
     /// Renews the certificates of that directory when they are due, until the member stops.
     package func renewCertificates(in directory: MemberDirectory, logger: Logger) async {
         let renewal = CertificateRenewal(directory, transport, maps: control.maps, logger: logger)
-        switchboard.connect(renewal)
+        router.connect(renewal)
         await renewal.start()
     }
 
@@ -262,7 +262,7 @@ public final class ClusterMember: Sendable {
 
     /// Ends without a word to anybody, like a crash; for tests.
     package func abandon() async {
-        switchboard.disconnect()
+        router.disconnect()
         await gossip.stop(sayingFarewell: false)
         host.abandon()
         await leave()
@@ -270,14 +270,14 @@ public final class ClusterMember: Sendable {
     }
 
     private func leave() async {
-        await switchboard.renewal?.stop()
+        await router.renewal?.stop()
         service.stop()
         await service.exchange.stop()
         await carrier.stop()
         await replicas.stop()
         await control.stop()
         await transport.close()
-        switchboard.disconnect()
+        router.disconnect()
     }
 }
 

@@ -6,13 +6,13 @@ import Synchronization
 /// Makes the writes of this node's part of the consensus group durable, in order, off the event loop: nothing
 /// that waits for a disk may run there.
 final class ConsensusWriter: Sendable {
-    private struct Inbox {
+    private struct WorkQueue {
         var writes: [Raft.Write] = []
         var isWorking = false
         var hasFailed = false
     }
 
-    private let inbox = Mutex(Inbox())
+    private let workQueue = Mutex(WorkQueue())
     /// One after the other; the store belongs to whatever runs on it.
     private let queue = DispatchQueue(label: "apus.consensus")
     private let store: Mutex<ConsensusStore?>
@@ -32,10 +32,10 @@ final class ConsensusWriter: Sendable {
     }
 
     func append(_ writes: [Raft.Write]) {
-        let mustWake = inbox.withLock { inbox in
-            inbox.writes += writes
-            defer { inbox.isWorking = true }
-            return !inbox.isWorking
+        let mustWake = workQueue.withLock { workQueue in
+            workQueue.writes += writes
+            defer { workQueue.isWorking = true }
+            return !workQueue.isWorking
         }
         if mustWake { queue.async { [self] in work() } }
     }
@@ -55,10 +55,10 @@ final class ConsensusWriter: Sendable {
 
     private func work() {
         while true {
-            let writes = inbox.withLock { inbox in
-                if inbox.writes.isEmpty || inbox.hasFailed { inbox.isWorking = false }
-                defer { inbox.writes = [] }
-                return inbox.hasFailed ? [] : inbox.writes
+            let writes = workQueue.withLock { workQueue in
+                if workQueue.writes.isEmpty || workQueue.hasFailed { workQueue.isWorking = false }
+                defer { workQueue.writes = [] }
+                return workQueue.hasFailed ? [] : workQueue.writes
             }
             guard let last = writes.last else { return }
             do {
@@ -67,7 +67,7 @@ final class ConsensusWriter: Sendable {
                     for write in writes { try store.apply(write) }
                 }
             } catch {
-                inbox.withLock { $0.hasFailed = true }
+                workQueue.withLock { $0.hasFailed = true }
                 if error is ConsensusStoreError { onFailure(.consensus("\(error)")) }
                 continue
             }

@@ -45,8 +45,8 @@ public actor GossipDriver {
     // MARK: What it knows
 
     /// What this node thinks of the others; empty until it has its life.
-    public func opinions() -> [NodeID: Opinion] {
-        swim?.opinions(now: EventLoop.now, wall: clock.reading().wall) ?? [:]
+    public func views() -> [NodeID: MemberView] {
+        swim?.views(now: EventLoop.now, wall: clock.reading().wall) ?? [:]
     }
 
     /// Whether it suspects that process.
@@ -54,7 +54,7 @@ public actor GossipDriver {
         swim?.doubts(node, incarnation) ?? false
     }
 
-    /// Whether nobody answers this node, so that its opinions say more about itself.
+    /// Whether nobody answers this node, so that its views say more about itself.
     public var isLonely: Bool { swim?.isLonely ?? false }
 
     // MARK: What happens
@@ -124,9 +124,9 @@ public actor GossipDriver {
             let frame = Frame(ClusterFrames.gossip, message.encoded())
             // What the mesh does not take is lost like anything on the way.
             transport.assumeIsolated { _ = $0.send(frame, to: node, on: .control) }
-        case .changed(let node, let standing):
-            let level: Logger.Level = standing.state == .unreachable ? .warning : .info
-            logger.log(level: level, "node \(node.rawValue) seems \(standing.state)")
+        case .changed(let node, let status):
+            let level: Logger.Level = status.state == .unreachable ? .warning : .info
+            logger.log(level: level, "node \(node.rawValue) seems \(status.state)")
         case .accused(let accuser):
             let name = accuser.map { "node \($0.rawValue)" } ?? "somebody"
             logger.info("\(name) found this node silent, and is told that it is not")

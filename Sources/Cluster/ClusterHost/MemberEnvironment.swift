@@ -12,7 +12,7 @@ import ReplicationRounds
 /// the `ReplicaLoop`, and like it lives on the event loop of the mesh.
 final class MemberEnvironment: ReplicaEnvironment {
     private let store: PartitionStore
-    private let inbox: ReplicaInbox
+    private let inbox: ReplicaWorkQueue
     private let transport: MeshTransport
     private let control: ControlDriver
     private let snapshots: SnapshotDriver
@@ -26,7 +26,8 @@ final class MemberEnvironment: ReplicaEnvironment {
     private var nextRead: UInt64 = 1
 
     init(
-        _ store: PartitionStore, _ inbox: ReplicaInbox, _ control: ControlDriver, _ snapshots: SnapshotDriver,
+        _ store: PartitionStore, _ inbox: ReplicaWorkQueue, _ control: ControlDriver,
+        _ snapshots: SnapshotDriver,
         _ logger: Logger
     ) {
         self.store = store

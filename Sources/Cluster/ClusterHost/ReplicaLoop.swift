@@ -23,7 +23,7 @@ actor ReplicaLoop {
     nonisolated let loop: EventLoop
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
     nonisolated let store: PartitionStore
-    nonisolated let inbox: ReplicaInbox
+    nonisolated let inbox: ReplicaWorkQueue
     private nonisolated let listener = Mutex<Listener?>(nil)
 
     /// A closure that a lock holds by itself is wrapped once more at each use, for ever.
@@ -68,7 +68,7 @@ actor ReplicaLoop {
         self.onFailure = onFailure
         transport = control.transport
         loop = control.loop
-        inbox = ReplicaInbox(on: loop)
+        inbox = ReplicaWorkQueue(on: loop)
         snapshots = SnapshotDriver(store, transport: control.transport, logger: logger)
         environment = MemberEnvironment(store, inbox, control, snapshots, logger)
         let partitions = (0..<store.identity.ring.partitionCount).map { PartitionID($0) }
@@ -80,7 +80,7 @@ actor ReplicaLoop {
     /// - Parameter onEvents: called on the loop.
     nonisolated func begin(onEvents: @escaping @Sendable ([PartitionEvent]) -> Void) {
         listener.withLock { $0 = Listener(hear: onEvents) }
-        inbox.listen { [weak self] in self?.assumeIsolated { $0.takeInbox() } }
+        inbox.listen { [weak self] in self?.assumeIsolated { $0.takeWorkQueue() } }
     }
 
     nonisolated func failed(_ error: StoreError) { onFailure(.store(error)) }
@@ -180,7 +180,7 @@ actor ReplicaLoop {
         unsynced.removeSubrange(...last)
     }
 
-    private func takeInbox() {
+    private func takeWorkQueue() {
         let content = inbox.take()
         guard replication != nil else {
             for read in content.reads { read.reply(false) }

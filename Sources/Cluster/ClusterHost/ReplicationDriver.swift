@@ -14,7 +14,7 @@ import Synchronization
 public final class ReplicationDriver: StoreOnDisk {
     package let base: PartitionStore
     let replicas: ReplicaLoop
-    private let inbox: ReplicaInbox
+    private let inbox: ReplicaWorkQueue
     package let takesStateEdits: Bool
 
     /// - Parameter formats: what the cluster's nodes write.

@@ -22,8 +22,8 @@ extension ClusterDocument {
 extension NodesDocument {
     /// - Parameters:
     ///   - me: the node that answers.
-    ///   - opinions: what it thinks of the others.
-    init(_ map: ClusterMap, me: NodeID, opinions: [NodeID: Opinion]) {
+    ///   - views: what it thinks of the others.
+    init(_ map: ClusterMap, me: NodeID, views: [NodeID: MemberView]) {
         var (owned, inSync, learned): ([NodeID: Int], [NodeID: Int], [NodeID: Int]) = ([:], [:], [:])
         for partition in map.partitions {
             if let owner = partition.owner { owned[owner.node, default: 0] += 1 }
@@ -32,7 +32,7 @@ extension NodesDocument {
         }
         self.init(
             nodes: map.nodes.map { node in
-                let opinion = opinions[node.id]
+                let view = views[node.id]
                 return Node(
                     node: node.id.rawValue, state: Self.word(node.liveness), draining: node.isDraining,
                     since: ClusterAdministrator.text(node.since), zone: node.profile.zone,
@@ -40,9 +40,9 @@ extension NodesDocument {
                     clientAddress: node.profile.clientAddress, store: "\(node.store)",
                     incarnation: node.incarnation.rawValue, consensus: Self.part(of: node.id, in: map.voters),
                     owns: owned[node.id] ?? 0, inSync: inSync[node.id] ?? 0, learns: learned[node.id] ?? 0,
-                    gossip: node.id == me ? "self" : opinion.map { "\($0.state)" },
-                    gossipSince: opinion.map { ClusterAdministrator.text($0.since) },
-                    health: opinion.map(\.meta.health))
+                    gossip: node.id == me ? "self" : view.map { "\($0.state)" },
+                    gossipSince: view.map { ClusterAdministrator.text($0.since) },
+                    health: view.map(\.meta.health))
             })
     }
 

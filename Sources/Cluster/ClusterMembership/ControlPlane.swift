@@ -24,10 +24,10 @@ public protocol ControlPlane: Sendable {
     func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap?
 
     /// What the node thinks of the others; empty while it does not know.
-    func opinions() async -> [NodeID: Opinion]
+    func views() async -> [NodeID: MemberView]
 }
 
 extension ControlPlane {
     public func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? { nil }
-    public func opinions() async -> [NodeID: Opinion] { [:] }
+    public func views() async -> [NodeID: MemberView] { [:] }
 }

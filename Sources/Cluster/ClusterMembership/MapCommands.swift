@@ -17,7 +17,7 @@ struct MapCommands: Sendable {
     }
 
     func nodes() async throws(ActorError) -> NodesDocument {
-        NodesDocument(try await map(), me: me, opinions: await control.opinions())
+        NodesDocument(try await map(), me: me, views: await control.views())
     }
 
     func partitions() async throws(ActorError) -> PartitionsDocument { PartitionsDocument(try await map()) }

@@ -1,4 +1,4 @@
-/// How long a suspect has to object: the less, the more nodes found it silent themselves.
+/// How long a suspect has to refute: the less, the more nodes found it silent themselves.
 ///
 /// Begins at the longest time and falls with the logarithm of the confirmations to the shortest, so a node
 /// with a bad connection of its own convinces nobody soon (Lifeguard, 4.2: "LHA-Suspicion").

@@ -37,8 +37,8 @@ extension Swim {
         /// It may get lost; nothing is asked for again.
         case send(SwimMessage, to: NodeID)
         /// What this node thinks of the member has changed.
-        case changed(NodeID, Standing)
-        /// Somebody accused this process, which has objected.
+        case changed(NodeID, MemberStatus)
+        /// Somebody accused this process, which has refuted.
         case accused(by: NodeID?)
         /// This node gets answers from nobody, or gets some again.
         case loneliness(Bool)

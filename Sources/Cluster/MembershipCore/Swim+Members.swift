@@ -21,9 +21,9 @@ extension Swim {
 
     private mutating func follow(_ entry: Listed) {
         // Nothing is spread of it: everybody follows the map.
-        let standing = Standing(entry.isUp ? .alive : .unreachable, entry.incarnation, 0)
+        let status = MemberStatus(entry.isUp ? .alive : .unreachable, entry.incarnation, 0)
         guard let member = members[entry.node] else {
-            members[entry.node] = Member(standing: standing, since: now, isListed: true)
+            members[entry.node] = Member(status: status, since: now, isListed: true)
             // How this node begins to think of it is no news.
             if !entry.isUp { gone.append(entry.node) }
             return
@@ -36,7 +36,7 @@ extension Swim {
                 suspicions[entry.node] = Suspicion(start: now, clusterSize: clusterSize, settings: settings)
             }
         }
-        if entry.incarnation > member.incarnation { enter(standing, entry.node) }
+        if entry.incarnation > member.incarnation { enter(status, entry.node) }
     }
 
     /// Removes every trace of a node.

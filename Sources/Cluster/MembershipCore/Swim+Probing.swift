@@ -114,7 +114,7 @@ extension Swim {
         guard let member = members[probe.target], member.isThere, member.incarnation == probe.incarnation
         else { return }
         if probe.purpose == .doubt {
-            // Whoever objected meanwhile is not doubted for the question that was asked before.
+            // Whoever refuted meanwhile is not doubted for the question that was asked before.
             guard member.state == .suspect else { return }
         } else {
             failuresSinceAnswer += 1
@@ -130,8 +130,8 @@ extension Swim {
     mutating func answered(_ sequence: UInt64, by sender: NodeID) {
         if let relay = relays[sequence], relay.target == sender {
             relays[sequence] = nil
-            let standing = members[sender].map { rumour(about: sender, $0) }
-            return send(.ack(relay.sequence), to: relay.requester, first: standing)
+            let status = members[sender].map { rumour(about: sender, $0) }
+            return send(.ack(relay.sequence), to: relay.requester, first: status)
         }
         guard let probe = probes[sequence],
             probe.target == sender || probe.helpers?.contains(sender) == true

@@ -30,33 +30,33 @@ extension Swim {
     // MARK: Learning
 
     /// - Parameter fromExchange: it is a part of all that somebody knows, which may be old; the member gets
-    ///   the time to object.
+    ///   the time to refute.
     mutating func learn(_ rumour: Rumour, fromExchange: Bool) {
         if rumour.node == me { return defend(against: rumour) }
         guard var member = members[rumour.node] else { return meet(rumour) }
         if case .alive(let meta) = rumour.content { take(meta, of: rumour, &member) }
         members[rumour.node] = member
-        guard rumour.standing > member.standing else {
-            if case .suspect(let accuser) = rumour.content, rumour.standing == member.standing {
+        guard rumour.status > member.status else {
+            if case .suspect(let accuser) = rumour.content, rumour.status == member.status {
                 confirm(rumour.node, by: accuser)
-            } else if case .unreachable(let accuser) = rumour.content, rumour.standing == member.standing {
+            } else if case .unreachable(let accuser) = rumour.content, rumour.status == member.status {
                 _ = members[rumour.node]?.add(accuser)
             }
             return
         }
         switch rumour.content {
-        case .alive, .left: enter(rumour.standing, rumour.node)
-        case .suspect(let accuser): suspect(rumour.node, rumour.standing, by: accuser)
+        case .alive, .left: enter(rumour.status, rumour.node)
+        case .suspect(let accuser): suspect(rumour.node, rumour.status, by: accuser)
         case .unreachable(let accuser):
             if fromExchange {
-                var standing = rumour.standing
-                standing.state = .suspect
-                guard standing > member.standing else {
-                    return standing == member.standing ? confirm(rumour.node, by: accuser) : ()
+                var status = rumour.status
+                status.state = .suspect
+                guard status > member.status else {
+                    return status == member.status ? confirm(rumour.node, by: accuser) : ()
                 }
-                return suspect(rumour.node, standing, by: accuser)
+                return suspect(rumour.node, status, by: accuser)
             }
-            enter(rumour.standing, rumour.node)
+            enter(rumour.status, rumour.node)
             _ = members[rumour.node]?.add(accuser)
         }
         queue.add(rumour)
@@ -69,22 +69,22 @@ extension Swim {
         else { return }
         let isNews = meta.isNews(after: member.meta)
         member.meta = meta
-        // What supersedes the standing is passed on anyway.
-        guard isNews, rumour.standing <= member.standing, member.state == .alive else { return }
+        // What supersedes the status is passed on anyway.
+        guard isNews, rumour.status <= member.status, member.state == .alive else { return }
         queue.add(
             Rumour(
                 node: rumour.node, incarnation: member.incarnation,
-                swimIncarnation: member.standing.swimIncarnation, content: .alive(meta)))
+                swimIncarnation: member.status.swimIncarnation, content: .alive(meta)))
     }
 
     /// A node that the map does not have, or not yet.
     private mutating func meet(_ rumour: Rumour) {
         guard strangers.count < settings.strangersMax else { return }
-        var member = Member(standing: rumour.standing, since: now, isListed: false)
+        var member = Member(status: rumour.status, since: now, isListed: false)
         if case .alive(let meta) = rumour.content { member.meta = meta }
         members[rumour.node] = member
         strangers.append(rumour.node)
-        effects.append(.changed(rumour.node, rumour.standing))
+        effects.append(.changed(rumour.node, rumour.status))
     }
 
     mutating func expireStrangers() {
@@ -94,15 +94,15 @@ extension Swim {
         }
     }
 
-    /// A member's standing changes, and whoever accused it has done so.
-    mutating func enter(_ standing: Standing, _ node: NodeID) {
+    /// A member's status changes, and whoever accused it has done so.
+    mutating func enter(_ status: MemberStatus, _ node: NodeID) {
         guard var member = members[node] else { return }
-        if standing.state != member.state || standing.incarnation != member.incarnation { member.since = now }
+        if status.state != member.state || status.incarnation != member.incarnation { member.since = now }
         let wasThere = member.isThere
-        let isNewProcess = standing.incarnation != member.incarnation
-        if standing.state < .unreachable || isNewProcess { member.accusers = [] }
-        if isNewProcess, standing.state != .alive { member.meta = NodeMeta() }
-        member.standing = standing
+        let isNewProcess = status.incarnation != member.incarnation
+        if status.state < .unreachable || isNewProcess { member.accusers = [] }
+        if isNewProcess, status.state != .alive { member.meta = NodeMeta() }
+        member.status = status
         members[node] = member
         suspicions[node] = nil
         if member.isListed, wasThere != member.isThere {
@@ -114,7 +114,7 @@ extension Swim {
                 refreshActiveView()
             }
         }
-        effects.append(.changed(node, standing))
+        effects.append(.changed(node, status))
     }
 
     // MARK: Suspicion
@@ -123,14 +123,14 @@ extension Swim {
     mutating func accuse(_ node: NodeID) {
         guard let member = members[node] else { return }
         if member.state == .suspect { return confirm(node, by: me) }
-        var standing = member.standing
-        standing.state = .suspect
-        suspect(node, standing, by: me)
+        var status = member.status
+        status.state = .suspect
+        suspect(node, status, by: me)
         spread(node)
     }
 
-    private mutating func suspect(_ node: NodeID, _ standing: Standing, by accuser: NodeID) {
-        enter(standing, node)
+    private mutating func suspect(_ node: NodeID, _ status: MemberStatus, by accuser: NodeID) {
+        enter(status, node)
         _ = members[node]?.add(accuser)
         guard members[node]?.isListed == true else { return }
         suspicions[node] = Suspicion(start: now, clusterSize: clusterSize, settings: settings)
@@ -153,7 +153,7 @@ extension Swim {
         for node in suspicions.keys.sorted() {
             guard let suspicion = suspicions[node], let member = members[node] else { continue }
             guard let asked = suspicion.asked else {
-                // The objection may have been lost on its way here.
+                // The refutation may have been lost on its way here.
                 if now >= suspicion.deadline - settings.probePeriod * 2 {
                     suspicions[node]?.asked = now
                     probe(node, .doubt)
@@ -162,16 +162,16 @@ extension Swim {
             }
             // Confirmations can end the time at once, but not the wait for that answer.
             guard now >= max(suspicion.deadline, asked + settings.probePeriod) else { continue }
-            var standing = member.standing
-            standing.state = .unreachable
-            enter(standing, node)
+            var status = member.status
+            status.state = .unreachable
+            enter(status, node)
             _ = members[node]?.add(accuser)
             spread(node)
         }
     }
 
     /// Passes on what this node has concluded itself. One that nobody answers is more likely cut off than
-    /// the last that is left, and would only make all others object (D25, D33).
+    /// the last that is left, and would only make all others refute (D25, D33).
     private mutating func spread(_ node: NodeID) {
         guard !isLonely, let member = members[node] else { return }
         var rumour = rumour(about: node, member)
@@ -185,7 +185,7 @@ extension Swim {
 
     // MARK: This process itself
 
-    /// Objects to whatever is said of this process that is not so.
+    /// Refutes whatever is said of this process that is not so.
     private mutating func defend(against rumour: Rumour) {
         guard rumour.incarnation <= presence.incarnation else {
             return effects.append(.succeeded(by: rumour.incarnation))

@@ -21,7 +21,7 @@ public struct Swim: Sendable {
     var random: SplitMix64
     var now: Duration
     var effects: [Effect] = []
-    var queue = RumourQueue()
+    var queue = BroadcastQueue()
     var suspicions: [NodeID: Suspicion] = [:]
     /// The nodes of the map besides this one, ascending.
     var roster: [NodeID] = []
@@ -95,7 +95,7 @@ public struct Swim: Sendable {
         // The answers are lost or will be read late; either way they say nothing about the others.
         probes = [:]
         relays = [:]
-        // A period to hear the objections that came meanwhile.
+        // A period to hear the refutations that came meanwhile.
         let grace = silence + settings.probePeriod
         for node in suspicions.keys {
             suspicions[node]?.start += grace
@@ -165,7 +165,7 @@ public struct Swim: Sendable {
     // MARK: Sending
 
     /// Sends with as many rumours as ride on one message. Whoever is doubted is told first, so that it can
-    /// object at once (Lifeguard, 4.3: "Buddy System").
+    /// refute at once (Lifeguard, 4.3: "Buddy System").
     mutating func send(_ body: SwimMessage.Body, to node: NodeID, first: Rumour? = nil) {
         var rumours: [Rumour] = []
         if let member = members[node], let doubt = doubt(about: node, member) { rumours.append(doubt) }
@@ -191,7 +191,7 @@ public struct Swim: Sendable {
             case .left: .left
             }
         return Rumour(
-            node: node, incarnation: member.incarnation, swimIncarnation: member.standing.swimIncarnation,
+            node: node, incarnation: member.incarnation, swimIncarnation: member.status.swimIncarnation,
             content: content)
     }
 

@@ -88,7 +88,7 @@ extension ByteWriter {
     }
 
     fileprivate mutating func rumour(_ rumour: Rumour) {
-        byte(rumour.standing.state.rawValue)
+        byte(rumour.status.state.rawValue)
         varint(rumour.node.rawValue)
         varint(UInt64(rumour.incarnation.rawValue))
         varint(rumour.swimIncarnation)

@@ -41,12 +41,12 @@ public struct Rumour: Hashable, Sendable {
         self.content = content
     }
 
-    public var standing: Standing {
+    public var status: MemberStatus {
         switch content {
-        case .alive: Standing(.alive, incarnation, swimIncarnation)
-        case .suspect: Standing(.suspect, incarnation, swimIncarnation)
-        case .unreachable: Standing(.unreachable, incarnation, swimIncarnation)
-        case .left: Standing(.left, incarnation, swimIncarnation)
+        case .alive: MemberStatus(.alive, incarnation, swimIncarnation)
+        case .suspect: MemberStatus(.suspect, incarnation, swimIncarnation)
+        case .unreachable: MemberStatus(.unreachable, incarnation, swimIncarnation)
+        case .left: MemberStatus(.left, incarnation, swimIncarnation)
         }
     }
 }

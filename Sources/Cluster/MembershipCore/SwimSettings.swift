@@ -8,7 +8,7 @@ public struct SwimSettings: Hashable, Sendable {
     public var directTimeout: Duration = .milliseconds(300)
     /// How many others are asked.
     public var helpers = 3
-    /// A suspect has at least so many periods, times the decimal logarithm of the cluster's size, to object.
+    /// A suspect has at least so many periods, times the decimal logarithm of the cluster's size, to refute.
     public var suspicionMultiplier = 4
     /// How much longer it has while nobody confirms the suspicion.
     public var suspicionMaxFactor = 6

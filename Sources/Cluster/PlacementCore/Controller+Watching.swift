@@ -17,7 +17,7 @@ extension Controller {
         }
         for node in map.nodes {
             guard var known = watched[node.id] else {
-                // Who is down now is waited for from now on; who is up is as good as any.
+                // The wait for a node that is down begins now; a running node counts as stable.
                 watched[node.id] = Watched(
                     incarnation: node.incarnation, isUp: node.isUp, since: node.isUp ? 0 : now)
                 continue

@@ -1,6 +1,6 @@
 import Identifiers
 
-/// What an owner does before its epoch's first record if its process has only its disk's word for its log
+/// What an owner does before its epoch's first record if its process cannot prove its log complete
 /// (R20).
 ///
 /// A disk that was set back to an image of the same life, or copied from a process that ran on, looks like

@@ -57,7 +57,7 @@ package struct ReplicationRules: OptionSet, Hashable, Sendable {
     package static let outputGate = Self(rawValue: 1 << 17)
     /// R18: an epoch is durable before it is acted in.
     package static let durableEpoch = Self(rawValue: 1 << 18)
-    /// R20: a process that has only its disk's word for its log asks the other members before it begins.
+    /// R20: a process that cannot prove its log complete asks the other members before it begins.
     package static let asksBeforeItBegins = Self(rawValue: 1 << 20)
 
     package static let all = Self(rawValue: .max)

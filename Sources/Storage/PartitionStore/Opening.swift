@@ -58,14 +58,15 @@ struct Opening {
             lock: lock)
         if configuration.isReplicated { applier.hold(recovered.unapplied) }
         let pins = JournalPins()
-        let writer = LaneWriter(
+        let writer = JournalRows(
             recovered: recovered, witness: witness, applier: applier, pins: pins,
             configuration: configuration)
-        let lane = Lane(
+        let journalWriter = JournalWriter(
             writer: writer, ends: positions, applier: applier,
             stopping: stopping, polls: configuration.polls)
         return PartitionStore(
-            directory: directory, identity: identity, ends: ends, logs: logs, lane: lane, applier: applier,
+            directory: directory, identity: identity, ends: ends, logs: logs, journalWriter: journalWriter,
+            applier: applier,
             snapshots: SnapshotWork(
                 queue: SnapshotQueue(isStepped: configuration.isStepped), pins: pins, incoming: incoming,
                 chunkBytes: configuration.snapshotChunkBytes, random: configuration.random),

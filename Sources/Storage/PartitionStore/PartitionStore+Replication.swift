@@ -52,7 +52,7 @@ extension PartitionStore {
                 for record in records { entries.append(.record(SealedRecord(record, in: partition))) }
             }
         }
-        lane.append(entries, batch: batch)
+        journalWriter.append(entries, batch: batch)
     }
 
     /// Reads durable records from the journal for a replica that lags; callable from any thread.
@@ -66,6 +66,7 @@ extension PartitionStore {
         of partition: PartitionID, after position: LogPosition, bytesMax: Int,
         reply: @escaping @Sendable ([LogRecord]?) -> Void
     ) {
-        lane.read(Lane.Read(partition: partition, position: position, bytesMax: bytesMax, reply: reply))
+        journalWriter.read(
+            JournalWriter.Read(partition: partition, position: position, bytesMax: bytesMax, reply: reply))
     }
 }

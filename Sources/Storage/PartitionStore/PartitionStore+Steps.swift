@@ -10,7 +10,7 @@ extension PartitionStore {
     /// - Returns: whether there was anything to do.
     package func stepJournal() -> Bool {
         checkSteps()
-        guard case .worked = lane.step() else { return false }
+        guard case .worked = journalWriter.step() else { return false }
         return true
     }
 
@@ -38,7 +38,7 @@ extension PartitionStore {
         life.withLock { $0.isClosed = true }
         snapshots.queue.abandon()
         snapshots.incoming.abandon()
-        lane.abandon()
+        journalWriter.abandon()
         applier.tables.end()
         lock.release()
     }

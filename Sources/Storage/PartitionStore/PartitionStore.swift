@@ -12,7 +12,7 @@ public final class PartitionStore: Sendable {
     let directory: String
     let currentIdentity: Mutex<StoreIdentity>
     private let ends: [LogEnd]
-    let lane: Lane
+    let journalWriter: JournalWriter
     let applier: Applier
     let snapshots: SnapshotWork
     let stopping: Stopping
@@ -28,7 +28,8 @@ public final class PartitionStore: Sendable {
     }
 
     init(
-        directory: String, identity: StoreIdentity, ends: [LogEnd], logs: [RecoveredLog], lane: Lane,
+        directory: String, identity: StoreIdentity, ends: [LogEnd], logs: [RecoveredLog],
+        journalWriter: JournalWriter,
         applier: Applier, snapshots: SnapshotWork, stopping: Stopping, lock: DirectoryLock,
         isStepped: Bool
     ) {
@@ -36,7 +37,7 @@ public final class PartitionStore: Sendable {
         currentIdentity = Mutex(identity)
         self.ends = ends
         life = Mutex(Life(logs: logs))
-        self.lane = lane
+        self.journalWriter = journalWriter
         self.applier = applier
         self.snapshots = snapshots
         self.stopping = stopping
@@ -48,7 +49,7 @@ public final class PartitionStore: Sendable {
     /// them.
     deinit {
         guard !isStepped, life.withLock({ $0.isStarted && !$0.isClosed }) else { return }
-        lane.requestStop()
+        journalWriter.requestStop()
         applier.requestStop()
     }
 
@@ -100,9 +101,9 @@ public final class PartitionStore: Sendable {
         // A second pair of threads would commit the same records twice.
         precondition(isFirst, "the store was started twice or after it was closed")
         stopping.listen(onFailure)
-        lane.listen(onCommit)
+        journalWriter.listen(onCommit)
         if isStepped { return }
-        lane.start()
+        journalWriter.start()
         applier.start()
     }
 
@@ -111,7 +112,7 @@ public final class PartitionStore: Sendable {
     ///   after `logEnd(of:)`.
     public func append(_ records: [SealedRecord]) {
         guard stopping.error == nil else { return }
-        lane.append(records)
+        journalWriter.append(records)
     }
 
     /// Says that everything of a partition up to a position is committed, on all replicas. Only then, and
@@ -122,10 +123,12 @@ public final class PartitionStore: Sendable {
     public var backlogBytes: Int { applier.backlogBytes }
 
     /// Group commits of the journal since the start; each is one fsync.
-    public var commitCount: UInt64 { lane.commits.load(ordering: .relaxed) }
+    public var commitCount: UInt64 { journalWriter.commits.load(ordering: .relaxed) }
 
     /// How long these commits have taken together.
-    public var commitSeconds: Double { Double(lane.commitNanoseconds.load(ordering: .relaxed)) / 1e9 }
+    public var commitSeconds: Double {
+        Double(journalWriter.commitNanoseconds.load(ordering: .relaxed)) / 1e9
+    }
 
     /// How many partitions' tables are open now.
     public var openTablesCount: Int { applier.tables.openCount }
@@ -148,16 +151,16 @@ public final class PartitionStore: Sendable {
             return (!life.isClosed, life.isStarted && !isStepped)
         }
         guard isFirst else { throw .closed }
-        lane.requestStop()
-        if !hasThreads { lane.run() }
-        lane.waitForEnd()
+        journalWriter.requestStop()
+        if !hasThreads { journalWriter.run() }
+        journalWriter.waitForEnd()
         applier.requestStop()
         if !hasThreads { applier.run() }
         applier.waitForEnd()
         applier.tables.end()
         snapshots.end()
         defer { lock.release() }
-        try lane.close()
+        try journalWriter.close()
         if let error = stopping.error { throw error }
     }
 

@@ -22,11 +22,11 @@ private final class EchoingAdministration: ClusterAdministration {
 @Suite("Cluster routes") struct ClusterRouteTests {
     /// A gateway in front of a service that is not there yet.
     private static func with(
-        _ body: (RawConnection, ServiceInWaiting, EchoingAdministration) async throws -> Void
+        _ body: (RawConnection, DeferredActorService, EchoingAdministration) async throws -> Void
     ) async throws {
         var logger = Logger(label: "test")
         logger.logLevel = .critical
-        let (service, cluster) = (ServiceInWaiting(.notMember), EchoingAdministration())
+        let (service, cluster) = (DeferredActorService(.notMember), EchoingAdministration())
         let gateway = try await ClientGateway.start(
             service: service, cluster: cluster, host: "127.0.0.1", port: 0, logger: logger)
         do {

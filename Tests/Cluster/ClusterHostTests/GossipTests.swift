@@ -36,12 +36,12 @@ struct GossipTests {
     /// Waits until a member thinks so of another one.
     private static func await(
         _ state: MemberState, of number: Int, at member: ClusterMember,
-        where isMatch: @escaping @Sendable (Opinion) -> Bool = { _ in true }
-    ) async throws -> Opinion {
+        where isMatch: @escaping @Sendable (MemberView) -> Bool = { _ in true }
+    ) async throws -> MemberView {
         try await within("node \(number) to seem \(state)") {
             while true {
-                let opinion = await member.gossip.opinions()[ClusterLab.node(number)]
-                if let opinion, opinion.state == state, isMatch(opinion) { return opinion }
+                let view = await member.gossip.views()[ClusterLab.node(number)]
+                if let view, view.state == state, isMatch(view) { return view }
                 try await Task.sleep(for: .milliseconds(5))
             }
         }
@@ -57,25 +57,25 @@ struct GossipTests {
         for (index, member) in members.enumerated() {
             for number in 1...3 where number != index + 1 {
                 let incarnation = lives[number - 1].incarnation
-                let opinion = try await Self.await(.alive, of: number, at: member) {
+                let view = try await Self.await(.alive, of: number, at: member) {
                     $0.incarnation == incarnation
                 }
-                #expect(opinion.isListed)
+                #expect(view.isListed)
             }
-            #expect(await member.gossip.opinions().count == 2)
+            #expect(await member.gossip.views().count == 2)
         }
         await members[2].abandon()
         for member in members[...1] {
-            let opinion = try await Self.await(.unreachable, of: 3, at: member)
-            #expect(!opinion.accusers.isEmpty && opinion.incarnation == lives[2].incarnation)
+            let view = try await Self.await(.unreachable, of: 3, at: member)
+            #expect(!view.accusers.isEmpty && view.incarnation == lives[2].incarnation)
             // Gossip suggests, and changes nothing.
             #expect(await member.control.currentMap()?[ClusterLab.node(3)]?.isUp == true)
         }
         members[2] = try await Self.start(3, in: lab)
         let next = try await Self.life(of: members[2])
         for member in members[...1] {
-            let opinion = try await Self.await(.alive, of: 3, at: member)
-            #expect(opinion.incarnation == next.incarnation && next.incarnation > lives[2].incarnation)
+            let view = try await Self.await(.alive, of: 3, at: member)
+            #expect(view.incarnation == next.incarnation && next.incarnation > lives[2].incarnation)
         }
         // One that ends in order says so itself.
         await members[2].stop()
@@ -87,8 +87,8 @@ struct GossipTests {
     func facts() async throws {
         let lab = try ClusterLab(members: 2)
         let members = [try await Self.start(1, in: lab), try await Self.start(2, in: lab)]
-        let opinion = try await Self.await(.alive, of: 2, at: members[0]) { $0.meta.mapVersion > 0 }
-        #expect(opinion.age >= .zero)
+        let view = try await Self.await(.alive, of: 2, at: members[0]) { $0.meta.mapVersion > 0 }
+        #expect(view.age >= .zero)
         for member in members { await member.stop() }
     }
 }

@@ -42,7 +42,7 @@ struct Bench {
         return Array(effects[start...])
     }
 
-    /// Ticks, and answers every ping to one of the nodes, which objects if it is doubted.
+    /// Ticks, and answers every ping to one of the nodes, which refutes if it is doubted.
     mutating func tick(for time: Duration, answering nodes: Set<UInt64>) {
         let end = now + time
         while now < end {

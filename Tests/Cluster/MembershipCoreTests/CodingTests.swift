@@ -64,7 +64,7 @@ struct CodingTests {
         #expect(error(gossip + [1, 5, 7, 1, 9]) == .unknown(what: "state of a member", value: 5))
         #expect(error([1, 5, 5, 1, 6, 1, 2, 9, 2, 1, 0]) == .tooLarge(what: "health", value: 9, limit: 8))
         #expect(error([1, 5, 5, 1, 6, 1, 2, 8, 2, 2, 0]) == .unknown(what: "boolean", value: 2))
-        // Nobody objects so often that the next objection would overflow.
+        // Nobody refutes so often that the next refutation would overflow.
         let most: [UInt8] = [0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1]
         #expect(
             error(gossip + [1, 2, 7, 1] + most + [5])

@@ -16,7 +16,7 @@ struct MembersTests {
         #expect(effects.contains(.stalled(.seconds(20))))
         #expect(bench.state(2) == .suspect && bench.state(3) == .alive)
         #expect(bench.swim.probes.isEmpty && bench.swim.localHealth >= 1)
-        // There is time to read the objections that wait in the sockets.
+        // There is time to read the refutations that wait in the sockets.
         bench.tick(for: .milliseconds(200))
         #expect(bench.state(2) == .suspect && bench.state(3) == .alive)
         bench.hear(2, .gossip, swim: 1)
@@ -95,7 +95,7 @@ struct MembersTests {
         #expect(bench.state(3) == .unreachable)
         bench.handle(.members([second, .init(third, Incarnation(rawValue: 1), isUp: true)]))
         #expect(bench.state(3) == .alive)
-        // That the control plane calls it down afterwards is not gossip's opinion.
+        // That the control plane calls it down afterwards is not gossip's view.
         bench.handle(.members([second, .init(third, Incarnation(rawValue: 1), isUp: false)]))
         #expect(bench.state(3) == .alive)
     }

@@ -105,7 +105,7 @@ struct ProbingTests {
         let acks = Bench.sent(bench.hear(3, .ack(own), swim: 4))
         #expect(acks.map(\.body) == [.ack(50)] && acks.map(\.to) == [Bench.node(2)])
         // What the target says of itself goes along.
-        #expect(acks.first?.rumours.first?.standing == Standing(.alive, Incarnation(rawValue: 1), 4))
+        #expect(acks.first?.rumours.first?.status == MemberStatus(.alive, Incarnation(rawValue: 1), 4))
 
         bench.hear(2, .pingRequest(51, target: Bench.node(3)))
         let nacks = Bench.sent(bench.tick(for: .milliseconds(300))).filter { $0.body == .nack(51) }
@@ -149,8 +149,8 @@ struct ProbingTests {
         #expect(bench.state(2) == .unreachable)
         let sent = Bench.sent(bench.tick(for: .seconds(3))).filter { $0.to == Bench.node(2) }
         #expect(sent.count >= 2)
-        // It is told what is thought of it, and comes back by its objection only.
-        #expect(sent.allSatisfy { $0.rumours.first?.standing.state == .unreachable })
+        // It is told what is thought of it, and comes back by its refutation only.
+        #expect(sent.allSatisfy { $0.rumours.first?.status.state == .unreachable })
         guard case .ping(let number) = sent.last?.body else {
             Issue.record("\(sent)")
             return

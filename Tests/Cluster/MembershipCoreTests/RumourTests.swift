@@ -10,12 +10,13 @@ struct RumourTests {
 
     @Test("Statements have one order, so those who heard the same agree")
     func order() {
-        let ascending: [Standing] = [
-            Standing(.alive, Self.first, 0), Standing(.suspect, Self.first, 0),
-            Standing(.unreachable, Self.first, 0), Standing(.alive, Self.first, 1),
-            Standing(.suspect, Self.first, 1), Standing(.unreachable, Self.first, 1),
-            Standing(.left, Self.first, 0), Standing(.left, Self.first, 1), Standing(.alive, Self.second, 0),
-            Standing(.suspect, Self.second, 0),
+        let ascending: [MemberStatus] = [
+            MemberStatus(.alive, Self.first, 0), MemberStatus(.suspect, Self.first, 0),
+            MemberStatus(.unreachable, Self.first, 0), MemberStatus(.alive, Self.first, 1),
+            MemberStatus(.suspect, Self.first, 1), MemberStatus(.unreachable, Self.first, 1),
+            MemberStatus(.left, Self.first, 0), MemberStatus(.left, Self.first, 1),
+            MemberStatus(.alive, Self.second, 0),
+            MemberStatus(.suspect, Self.second, 0),
         ]
         for (place, earlier) in ascending.enumerated() {
             for later in ascending[(place + 1)...] { #expect(earlier < later && !(later < earlier)) }
@@ -36,13 +37,13 @@ struct RumourTests {
                 var rumours = Array(said[rotation...] + said[..<rotation])
                 if isReversed { rumours.reverse() }
                 for rumour in rumours { bench.hear(5, .gossip, [rumour]) }
-                #expect(bench.swim.members[Bench.node(2)]?.standing == Standing(.alive, Self.first, 2))
+                #expect(bench.swim.members[Bench.node(2)]?.status == MemberStatus(.alive, Self.first, 2))
                 #expect(bench.swim.suspicions.isEmpty)
             }
         }
     }
 
-    @Test("The time to object shrinks with independent confirmations")
+    @Test("The time to refute shrinks with independent confirmations")
     func suspicion() throws {
         // By the formulas of the design: 4 x max(1, log10 N) periods, and up to six times that.
         let table: [(size: UInt64, confirmations: Int, seconds: Double)] = [
@@ -67,7 +68,7 @@ struct RumourTests {
             if case .ping = sent.body { sent.to == Bench.node(2) } else { false }
         }
         #expect(sent.count == 1)
-        #expect(sent.first?.rumours.first?.standing.state == .suspect)
+        #expect(sent.first?.rumours.first?.status.state == .suspect)
         bench.tick(for: .seconds(2))
         #expect(bench.state(2) == .unreachable)
         // Nor if confirmations come so late that the time would be over at once.
@@ -101,7 +102,7 @@ struct RumourTests {
         #expect(bench.state(2) == .unreachable)
     }
 
-    @Test("A suspect that objects is alive; one that only repeats itself is not")
+    @Test("A suspect that refutes is alive; one that only repeats itself is not")
     func refutation() {
         var bench = Bench(3)
         bench.hear(3, .gossip, [Bench.suspect(2, by: 3)])
@@ -115,8 +116,8 @@ struct RumourTests {
         #expect(bench.state(2) == .alive)
     }
 
-    @Test("A process that is accused objects, tells it first to who doubts, and mistrusts itself a little")
-    func objection() {
+    @Test("A process that is accused refutes, tells it first to who doubts, and mistrusts itself a little")
+    func ownRefutation() {
         for accusation in [Bench.suspect(1, by: 3), Bench.rumour(1, .unreachable(by: Bench.node(3)))] {
             var bench = Bench(3)
             let effects = bench.hear(2, .ping(9), [accusation])
@@ -128,12 +129,12 @@ struct RumourTests {
                 return
             }
             #expect(answer.sender.swimIncarnation == 1)
-            // What it has objected to already needs no other objection.
+            // What it has refuted already needs no other refutation.
             bench.hear(2, .ping(10), [accusation])
             #expect(bench.swim.presence.swimIncarnation == 1)
             // The others hear of it, too.
             let rumours = Bench.sent(bench.tick(for: .milliseconds(400))).flatMap(\.rumours)
-            #expect(rumours.contains { $0.standing == Standing(.alive, Self.first, 1) })
+            #expect(rumours.contains { $0.status == MemberStatus(.alive, Self.first, 1) })
         }
     }
 
@@ -153,7 +154,7 @@ struct RumourTests {
         bench.hear(2, .ping(1), swim: 5)
         #expect(bench.state(2) == .left)
         bench.hear(2, .ping(1), incarnation: 2)
-        #expect(bench.swim.members[Bench.node(2)]?.standing == Standing(.alive, Self.second, 0))
+        #expect(bench.swim.members[Bench.node(2)]?.status == MemberStatus(.alive, Self.second, 0))
         let late = bench.hear(2, .ping(1), swim: 9)
         #expect(late.isEmpty)
         // The map tells the same.
@@ -243,7 +244,7 @@ struct RumourTests {
         let sent = Bench.sent(bench.hear(2, .pull, [Bench.rumour(3, .unreachable(by: Bench.node(2)))]))
         #expect(sent.map(\.body) == [.push] && sent.map(\.to) == [Bench.node(2)])
         #expect(sent.first?.rumours.map(\.node.rawValue) == [2, 3, 4, 5])
-        #expect(sent.first?.rumours.map(\.standing.state) == [.alive, .suspect, .alive, .left])
+        #expect(sent.first?.rumours.map(\.status.state) == [.alive, .suspect, .alive, .left])
         #expect(bench.state(3) == .suspect)
     }
 

@@ -10,7 +10,9 @@ struct TLSSessionTests {
         let contexts = try [1, 2].map { try TLSContext(lab.credentials($0)) }
         let dialler = try #require(TLSSession(contexts[0].handle, isDialler: true))
         let listener = try #require(TLSSession(contexts[1].handle, isDialler: false))
-        for (from, to) in [(dialler, listener), (listener, dialler), (dialler, listener), (listener, dialler)] {
+        for (from, to) in [
+            (dialler, listener), (listener, dialler), (dialler, listener), (listener, dialler),
+        ] {
             _ = from.handshake()
             to.receive(from.output)
             from.clearOutput()

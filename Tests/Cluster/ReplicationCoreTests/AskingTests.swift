@@ -3,7 +3,7 @@ import Identifiers
 import ReplicationCore
 import Testing
 
-/// R20: a process that has only its disk's word for its log asks the other members before it begins.
+/// R20: a process that cannot prove its log complete asks the other members before it begins.
 @Suite("Owners that ask before they begin") struct AskingTests {
     /// Node 1, which was started with a log of one record, and was granted epoch 2 with nodes 2 and 3.
     private struct Owner {

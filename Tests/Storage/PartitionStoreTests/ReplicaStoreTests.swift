@@ -117,7 +117,7 @@ import Testing
         let wrong = cut.create("wrong")
         log.epoch = 2
         let right = log.create("right")
-        // Nothing is started: the truncation waits in the lane while the commit arrives.
+        // Nothing is started: the truncation waits in the writer while the commit arrives.
         store.append([(log.partition, .append([kept, wrong].map(\.logRecord)))], batch: 1)
         store.append(
             [

@@ -44,7 +44,7 @@ public struct Rules: OptionSet, Hashable, Sendable {
     /// R19: only the owner of the epoch, with its own log there, lets a member go.
     public static let ownerShrinks = Rules(number: 19)
 
-    /// R20: who has only its disk's word for its log begins when no other member has more.
+    /// R20: an owner that cannot prove its log complete begins when no other member has more.
     public static let asksBeforeItBegins = Rules(number: 20)
 
     public static let all: Rules = [

@@ -9,7 +9,7 @@ struct EventQueue {
         case tick(machine: Int, process: Int)
         case arrive(Packet, line: SimulatedNetwork.Line, connection: UInt64)
         case raftSynced(machine: Int, process: Int, count: Int)
-        case laneSynced(machine: Int, process: Int, count: Int)
+        case journalSynced(machine: Int, process: Int, count: Int)
         case identitySynced(machine: Int, process: Int, NodeLife)
         case start(machine: Int)
         case fault(FaultKind, number: Int)
@@ -37,7 +37,7 @@ struct EventQueue {
         /// Whose process the event reaches; what the operator, faults and clients do reaches it by packets.
         var machine: Int? {
             switch self {
-            case .tick(let machine, _), .raftSynced(let machine, _, _), .laneSynced(let machine, _, _),
+            case .tick(let machine, _), .raftSynced(let machine, _, _), .journalSynced(let machine, _, _),
                 .identitySynced(let machine, _, _), .snapshotEnded(let machine, _, _, _),
                 .hostRound(let machine, _), .apply(let machine, _), .collapse(let machine, _):
                 machine

@@ -19,9 +19,9 @@ struct SimulatedEnvironment: ReplicaEnvironment {
     // MARK: Journal and tables
 
     func write(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64) {
-        process.laneWrites.append((batch, writes))
+        process.journalWrites.append((batch, writes))
         simulation.machines[index].files?.store?.append(writes, batch: batch)
-        simulation.syncLane(index, process)
+        simulation.syncJournal(index, process)
     }
 
     func readLog(

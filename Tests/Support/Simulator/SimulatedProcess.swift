@@ -20,8 +20,8 @@ final class SimulatedProcess {
     var raftWrites: [Raft.Write] = []
     var isRaftSyncing = false
     /// The journal's batches on their way to the disk.
-    var laneWrites: [(batch: UInt64, writes: [(partition: PartitionID, write: LogWrite)])] = []
-    var isLaneSyncing = false
+    var journalWrites: [(batch: UInt64, writes: [(partition: PartitionID, write: LogWrite)])] = []
+    var isJournalSyncing = false
     /// What replicas asked for, by the token of the entry that it went into.
     var proposals: [UInt64: [MembershipRequest]] = [:]
     var nextToken: UInt64 = 1

@@ -3,7 +3,7 @@ import ControlCore
 import Identifiers
 import PlacementCore
 
-/// Planned changes of owner, as `ControlDriver` and `Switchboard` carry them out.
+/// Planned changes of owner, as `ControlDriver` and `MeshEventRouter` carry them out.
 extension Simulation {
     /// What a process's host does about it.
     func handOver(

@@ -180,7 +180,7 @@ extension Simulation {
         guard let replica = process.replication?.replicas[partition],
             replica.wantsSnapshot(snapshot.mark, epoch: epoch)
         else { return true }
-        guard process.laneWrites.isEmpty, !process.isLaneSyncing else { return false }
+        guard process.journalWrites.isEmpty, !process.isJournalSyncing else { return false }
         machines[index].disk.partitions[Int(partition.rawValue)].install(snapshot)
         note("m\(index) installs a snapshot of p\(partition.rawValue) up to \(snapshot.mark)")
         process.replication?.installed(

@@ -44,8 +44,8 @@ extension Simulation {
                 send(
                     .gossip(message.encoded()), from: index, to: machine(node, seenBy: index),
                     isControl: true)
-            case .changed(let node, let standing):
-                note("m\(index): m\(machine(node, seenBy: index)) seems \(standing.state)")
+            case .changed(let node, let status):
+                note("m\(index): m\(machine(node, seenBy: index)) seems \(status.state)")
             case .accused, .loneliness, .stalled, .succeeded: break
             }
         }

@@ -90,8 +90,8 @@ extension Simulation {
         // A sync under way may have reached the disk, as a whole or not at all.
         if machines[index].files != nil {
             closeFiles(index, process)
-        } else if process.isLaneSyncing, happens(50) {
-            storeLane(index, process, process.laneWrites.count / 2 + 1)
+        } else if process.isJournalSyncing, happens(50) {
+            storeJournal(index, process, process.journalWrites.count / 2 + 1)
         }
         if process.isRaftSyncing, happens(50), let write = process.raftWrites.first {
             machines[index].disk.raft.apply(write)
@@ -268,40 +268,41 @@ extension Simulation {
     func finishRound(_ index: Int) {
         while let process = machines[index].process, let round = process.replication?.nextRound(now: now) {
             // A journal that is ready goes on with what has gathered before anything is sent.
-            if round.writes.isEmpty { syncLane(index, process) }
+            if round.writes.isEmpty { syncJournal(index, process) }
             round.perform(in: SimulatedEnvironment(simulation: self, index: index, process: process))
         }
         if whole != nil { tellHost(index) }
     }
 
-    func syncLane(_ index: Int, _ process: SimulatedProcess) {
-        guard !process.isLaneSyncing, !process.laneWrites.isEmpty else { return }
-        process.isLaneSyncing = true
-        let count = process.laneWrites.count
+    func syncJournal(_ index: Int, _ process: SimulatedProcess) {
+        guard !process.isJournalSyncing, !process.journalWrites.isEmpty else { return }
+        process.isJournalSyncing = true
+        let count = process.journalWrites.count
         events.plan(
-            .laneSynced(machine: index, process: process.number, count: count), at: now + syncMicros(index))
+            .journalSynced(machine: index, process: process.number, count: count), at: now + syncMicros(index)
+        )
     }
 
-    func laneSynced(_ index: Int, _ number: Int, _ count: Int, _ event: EventQueue.Event) {
+    func journalSynced(_ index: Int, _ number: Int, _ count: Int, _ event: EventQueue.Event) {
         guard let process = running(index, number, event) else { return }
-        let last = storeLane(index, process, writeJournal(index, process, through: count))
-        process.isLaneSyncing = false
+        let last = storeJournal(index, process, writeJournal(index, process, through: count))
+        process.isJournalSyncing = false
         process.replication?.persisted(batch: last, now: now)
         finishRound(index)
-        syncLane(index, process)
+        syncJournal(index, process)
         checkAcknowledged()
     }
 
     @discardableResult
-    private func storeLane(_ index: Int, _ process: SimulatedProcess, _ count: Int) -> UInt64 {
+    private func storeJournal(_ index: Int, _ process: SimulatedProcess, _ count: Int) -> UInt64 {
         var last: UInt64 = 0
-        for (batch, writes) in process.laneWrites.prefix(count) {
+        for (batch, writes) in process.journalWrites.prefix(count) {
             for (partition, write) in writes {
                 machines[index].disk.partitions[Int(partition.rawValue)].apply(write)
             }
             last = batch
         }
-        process.laneWrites.removeFirst(min(count, process.laneWrites.count))
+        process.journalWrites.removeFirst(min(count, process.journalWrites.count))
         return last
     }
 

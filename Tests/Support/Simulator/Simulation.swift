@@ -206,7 +206,7 @@ public final class Simulation {
             guard network.isCurrent(line, connection) else { return }
             try arrive(packet, line, event)
         case .raftSynced(let machine, let number, let count): raftSynced(machine, number, count, event)
-        case .laneSynced(let machine, let number, let count): laneSynced(machine, number, count, event)
+        case .journalSynced(let machine, let number, let count): journalSynced(machine, number, count, event)
         case .identitySynced(let machine, let number, let life):
             guard let process = running(machine, number, event) else { return }
             machines[machine].disk.incarnation = life.incarnation

@@ -152,7 +152,7 @@ extension LiveActor {
             execution.results[index] = value
             outcome = .completed(value: value.bytes)
         } catch {
-            letGo(of: scope, error)
+            releaseMessages(of: scope, error)
             outcome = .failed(failureRecord(of: error))
         }
         perform(run.settle(index, of: fork, outcome), of: execution)

@@ -72,7 +72,7 @@ extension LiveActor {
         }
         try takeHold(needsCode: isUndone)
         interruptSteps()
-        let (operations, tellSenders) = letGoOfAll(Self.runEndedError)
+        let (operations, tellSenders) = releaseAllMessages(Self.runEndedError)
         guard isUndone else {
             let (memory, tell) = note(steering, request, "the run is cancelled")
             closeRun()

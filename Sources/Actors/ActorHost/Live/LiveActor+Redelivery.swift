@@ -25,13 +25,13 @@ extension LiveActor {
             default: break
             }
         }
-        letGo(of: scope, error) { resume(.success(())) }
+        releaseMessages(of: scope, error) { resume(.success(())) }
     }
 
     /// A scope has ended with an error.
     /// - Parameter then: called when what that takes is committed.
-    func letGo(of scope: WorkflowCore.Node, _ error: any Error, _ then: @escaping () -> Void = {}) {
-        let (operations, tell) = letGo(of: scope, error, mayRedeliver: true)
+    func releaseMessages(of scope: WorkflowCore.Node, _ error: any Error, _ then: @escaping () -> Void = {}) {
+        let (operations, tell) = releaseMessages(of: scope, error, mayRedeliver: true)
         guard !operations.isEmpty else { return then() }
         record(operations) {
             tell()
@@ -64,7 +64,7 @@ extension LiveActor {
     }
 
     /// What becomes of messages that a scope has taken and not completed (W34). On a replay it has been done.
-    private func letGo(
+    private func releaseMessages(
         of scope: WorkflowCore.Node, _ error: any Error, mayRedeliver: Bool
     ) -> (operations: [TurnOperation], tell: () -> Void) {
         var operations: [TurnOperation] = []
@@ -86,9 +86,9 @@ extension LiveActor {
     }
 
     /// The run ends with an error: what it has taken, or had put back, is taken by nobody any more.
-    func letGoOfAll(_ error: any Error) -> (operations: [TurnOperation], tell: () -> Void) {
+    func releaseAllMessages(_ error: any Error) -> (operations: [TurnOperation], tell: () -> Void) {
         // A person may end the run while its code is in the middle of a loop or a branch.
-        let taken = scopesUnderWay.map { letGo(of: $0, error, mayRedeliver: false) }
+        let taken = scopesUnderWay.map { releaseMessages(of: $0, error, mayRedeliver: false) }
         let operations = taken.flatMap(\.operations)
         let back = mailbox.removeRedelivered()
         let (more, tellMore) = giveUp(back.map(TakenMessage.init), error)

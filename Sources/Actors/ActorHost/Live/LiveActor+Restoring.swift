@@ -95,7 +95,7 @@ extension LiveActor {
 
 extension ActorImage {
     /// Reads a piece that came from outside. An actor must be able to load whatever passes.
-    init(piece text: String, in log: PartitionLog) throws(ActorError) {
+    init(piece text: String, in log: OwnedPartition) throws(ActorError) {
         do {
             self = try Self.decode(Array(Data(base64Encoded: text) ?? Data()))
             for item in items { try item.check() }

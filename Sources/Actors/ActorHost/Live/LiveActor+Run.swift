@@ -46,7 +46,7 @@ extension LiveActor {
             do { try run.history.leaveRun() } catch {
                 return stall("the run threw \(type(of: failure)); \(error)")
             }
-            let (operations, tell) = letGoOfAll(failure)
+            let (operations, tell) = releaseAllMessages(failure)
             let reason = failureRecord(of: failure)
             guard run.history.rollbacks(under: .root).isEmpty else {
                 unwind(because: reason)

@@ -34,7 +34,7 @@ final class LiveActor: @unchecked Sendable {
     let retention: [String: Int]
     let address: ActorAddress
     /// The epoch of the partition that it lives in.
-    let log: PartitionLog
+    let log: OwnedPartition
     var partition: PartitionID { log.id }
     let kind: any ActorKindDefinition
     var instance: any ActorInstance
@@ -118,7 +118,7 @@ final class LiveActor: @unchecked Sendable {
     /// An actor that is about to be created.
     init(
         creating address: ActorAddress, kind: any ActorKindDefinition, input: [UInt8]?, shard: Shard,
-        in log: PartitionLog
+        in log: OwnedPartition
     ) {
         self.address = address
         self.kind = kind
@@ -144,7 +144,7 @@ final class LiveActor: @unchecked Sendable {
 
     /// An actor from storage; `load` is to follow.
     init(
-        restoring stored: StoredActor, kind: any ActorKindDefinition, shard: Shard, in log: PartitionLog,
+        restoring stored: StoredActor, kind: any ActorKindDefinition, shard: Shard, in log: OwnedPartition,
         holding hold: Parking? = nil
     ) throws(WireError) {
         address = stored.address

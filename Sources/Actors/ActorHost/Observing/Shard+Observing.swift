@@ -13,7 +13,7 @@ import WorkflowCore
 /// changed, and nothing is done for actors that nobody observes.
 extension Shard {
     /// A subscription to `ClientWire.changes` begins.
-    func observe(_ subscriber: Subscriber, _ address: ActorAddress, in log: PartitionLog) {
+    func observe(_ subscriber: Subscriber, _ address: ActorAddress, in log: OwnedPartition) {
         let (partition, epoch) = (log.id, log.epoch)
         subscribing.insert(subscriber.id)
         // What is told first is an answer, and may not come from somebody who has lost the partition.
@@ -30,7 +30,7 @@ extension Shard {
 
     /// Tells an observer what it lacks. If that is more than one event can hold, it asks for the rest when it
     /// has read that.
-    private func introduce(_ observer: Subscriber, to address: ActorAddress, in log: PartitionLog) {
+    private func introduce(_ observer: Subscriber, to address: ActorAddress, in log: OwnedPartition) {
         do {
             let view = try view(of: address, in: log)
             let history = try view.history()
@@ -55,7 +55,7 @@ extension Shard {
     }
 
     /// Reading a long history again for each of its parts would keep the shard busy.
-    private func keep(_ history: [HistoryEntry], of id: ActorID, in log: PartitionLog) {
+    private func keep(_ history: [HistoryEntry], of id: ActorID, in log: OwnedPartition) {
         let ticket = observed.keep(history, of: id, in: log.id, log.epoch)
         Task { [self] in
             try? await Task.sleep(for: .seconds(5))
@@ -63,7 +63,7 @@ extension Shard {
         }
     }
 
-    private func tell(_ delivery: EventDelivery, to observers: [Subscriber], in log: PartitionLog) {
+    private func tell(_ delivery: EventDelivery, to observers: [Subscriber], in log: OwnedPartition) {
         whenCommitted(
             log,
             .told { isCommitted in
@@ -148,7 +148,7 @@ extension Shard {
 
     /// - Returns: whether there was anything to tell.
     private func tellChanges(
-        of actor: ObservedActor, at address: ActorAddress, in log: PartitionLog
+        of actor: ObservedActor, at address: ActorAddress, in log: OwnedPartition
     ) throws -> Bool {
         let view = try view(of: address, in: log)
         var (actor, report) = (actor, ChangeReport?.none)
@@ -208,7 +208,7 @@ extension Shard {
 
     // MARK: Views
 
-    private func view(of address: ActorAddress, in log: PartitionLog) throws -> ActorView {
+    private func view(of address: ActorAddress, in log: OwnedPartition) throws -> ActorView {
         var view = ActorView(now: log.now(reading).rawValue)
         if let actor = live[address] {
             // In the middle of its creation it is not there yet.
@@ -239,7 +239,7 @@ extension Shard {
     }
 
     private func history(
-        of actor: ActorID, _ life: RunLife, in log: PartitionLog
+        of actor: ActorID, _ life: RunLife, in log: OwnedPartition
     ) throws -> [HistoryEntry] {
         if let known = observed.history(of: actor, in: log.id, log.epoch) { return known }
         return try store.history(of: actor, in: log.id, life)

@@ -24,7 +24,7 @@ final class PartitionMail {
 
 /// The place of a message in the stream that it came in, and the log in which it is performed.
 struct MessagePlace {
-    var log: PartitionLog
+    var log: OwnedPartition
     var source: PartitionID
     var flow: MessageFlow
     var number: UInt64

@@ -17,7 +17,7 @@ extension Shard {
     }
 
     /// Begins again what an earlier owner, or an earlier life of the called actor, has not ended.
-    func resumeCalls(of log: PartitionLog, where isWanted: (ActorMessage) -> Bool = { _ in true }) {
+    func resumeCalls(of log: OwnedPartition, where isWanted: (ActorMessage) -> Bool = { _ in true }) {
         do {
             for item in try store.items(of: .partition, in: log.id, space: .call) {
                 let message = try ActorMessage.decode(item.body)
@@ -86,7 +86,7 @@ extension MessagePlace {
         TurnOperation.itemID(UInt64(source.rawValue)) + TurnOperation.itemID(number)
     }
 
-    fileprivate init(id: [UInt8], in log: PartitionLog) throws(WireError) {
+    fileprivate init(id: [UInt8], in log: OwnedPartition) throws(WireError) {
         guard id.count == 16 else { throw .invalid("a call's name has 16 bytes, not \(id.count)") }
         guard let source = UInt32(exactly: try TurnOperation.itemNumber(Array(id[..<8]))) else {
             throw .invalid("a call of no partition")

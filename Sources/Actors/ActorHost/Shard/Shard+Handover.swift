@@ -48,9 +48,9 @@ extension Shard {
         }
     }
 
-    private func leaveInOrder(_ log: PartitionLog) {
+    private func leaveInOrder(_ log: OwnedPartition) {
         handingOver[log.id] = nil
-        // From here on nobody is told of an end that is none.
+        // From here on the actors move; their requests are queued, not refused.
         log.phase = .handingOver
         // Used on the shard only.
         nonisolated(unsafe) let log = log
@@ -64,7 +64,7 @@ extension Shard {
     }
 
     /// The partition stays: what was held begins, and what has waited is done.
-    private func resume(_ log: PartitionLog) {
+    private func resume(_ log: OwnedPartition) {
         handingOver[log.id] = nil
         guard log.holdsSteps else { return }
         log.onHandedOver = nil

@@ -54,7 +54,7 @@ extension Shard {
         whenCommitted(log, .told { isCommitted in done(isCommitted ? result : .unavailable) })
     }
 
-    private func hasRoomForAnswer(to source: PartitionID, in log: PartitionLog) -> Bool {
+    private func hasRoomForAnswer(to source: PartitionID, in log: OwnedPartition) -> Bool {
         log.mail.outbox.hasRoom(for: 1, 0, to: source, flow: .answer)
     }
 

@@ -16,7 +16,7 @@ extension Shard {
     private static let trimMicros: UInt64 = 1_000_000
 
     /// Takes up what an earlier owner of the partition has left; called when the tables have all of it.
-    func loadMail(of log: PartitionLog) {
+    func loadMail(of log: OwnedPartition) {
         let mail = log.mail
         do {
             for item in try store.items(of: .partition, in: log.id, space: .outbox) {
@@ -40,7 +40,7 @@ extension Shard {
 
     /// Whether messages to other actors may be sent from a partition.
     func checkRoom(
-        for messages: [(target: ActorAddress, byteCount: Int)], in log: PartitionLog
+        for messages: [(target: ActorAddress, byteCount: Int)], in log: OwnedPartition
     ) throws(ActorError) {
         guard !messages.isEmpty else { return }
         let mail = log.mail
@@ -59,7 +59,7 @@ extension Shard {
     /// Takes a message into the outbox.
     /// - Returns: its number in the stream to its destination, and what belongs into the log's next record.
     func post(
-        _ message: ActorMessage, from log: PartitionLog
+        _ message: ActorMessage, from log: OwnedPartition
     ) -> (destination: PartitionID, number: UInt64, operation: TurnOperation) {
         let destination = ring.partition(of: message.target)
         let (number, operation) = log.mail.outbox.post(message, to: destination, at: log.position.next)
@@ -69,7 +69,7 @@ extension Shard {
     }
 
     /// Something was committed: what of it goes to others leaves at the end of the round.
-    func noteCommit(of log: PartitionLog) {
+    func noteCommit(of log: OwnedPartition) {
         if !log.mail.outbox.isEmpty { mailDue.insert(log.id) }
     }
 
@@ -126,7 +126,7 @@ extension Shard {
     }
 
     /// Makes sure that the shard wakes when something is to be sent again.
-    private func armMail(_ log: PartitionLog) {
+    private func armMail(_ log: OwnedPartition) {
         let key = TimerKey(partition: log.id, actor: .partition)
         guard let due = [log.mail.outbox.nextDue, log.mail.trimAt].compactMap({ $0 }).min() else {
             return timers.cancel(key)
@@ -136,7 +136,7 @@ extension Shard {
         timers.schedule(key, at: reading.wall.rawValue + wait)
     }
 
-    func mailTimerFired(_ log: PartitionLog) {
+    func mailTimerFired(_ log: OwnedPartition) {
         guard !isStopping else { return }
         if let trimAt = log.mail.trimAt, trimAt <= reading.monotonic { record([], in: log) }
         mailDue.insert(log.id)
@@ -145,14 +145,14 @@ extension Shard {
     // MARK: Records
 
     /// What the next record of a partition deletes of its outbox.
-    func trimMail(_ log: PartitionLog, _ body: inout TurnBody) {
+    func trimMail(_ log: OwnedPartition, _ body: inout TurnBody) {
         guard log.mail.outbox.untrimmed > 0 else { return }
         log.mail.trimAt = nil
         for operation in log.mail.outbox.trim() { body.append(operation) }
     }
 
     /// Records what concerns no actor of the partition, and deletes what has arrived.
-    func record(_ operations: [TurnOperation], in log: PartitionLog) {
+    func record(_ operations: [TurnOperation], in log: OwnedPartition) {
         var body = TurnBody(actor: nil)
         for operation in operations { body.append(operation) }
         _ = append(body, to: log)

@@ -13,7 +13,7 @@ import WorkflowCore
 extension Shard {
     func handle(_ arrived: [PartitionEvent]) {
         events.append(contentsOf: arrived)
-        var ended: [PartitionLog] = []
+        var ended: [OwnedPartition] = []
         while let event = events.popFirst() {
             if case .standDown(let partition, let epoch) = event {
                 if let log = partitions[partition], log.epoch <= epoch { ended.append(end(log)) }
@@ -40,7 +40,7 @@ extension Shard {
             var ended = [self.end(old)]
             forget(&ended)
         }
-        let log = PartitionLog(id: partition, end: end, epoch: epoch, reading: reading)
+        let log = OwnedPartition(id: partition, end: end, epoch: epoch, reading: reading)
         partitions[partition] = log
         guard end.position > .zero || store.startsEmptyLogs else { return }
         var body = ByteWriter()
@@ -55,7 +55,7 @@ extension Shard {
     }
 
     /// Turns run on what the tables have, which must be everything that was before.
-    func catchUp(_ log: PartitionLog) {
+    func catchUp(_ log: OwnedPartition) {
         guard store.appliedPosition(of: log.id) >= log.start else {
             appliedWanted.insert(log.id)
             return
@@ -89,7 +89,7 @@ extension Shard {
     }
 
     /// Deals with what has waited for the partition, one after the other, before anything that comes later.
-    private func admitArrivals(to log: PartitionLog) {
+    private func admitArrivals(to log: OwnedPartition) {
         log.isAdmitting = !log.arrivals.isEmpty
         guard log.isServing, let arrival = log.arrivals.popFirst() else { return }
         // Used on the shard only.
@@ -102,7 +102,7 @@ extension Shard {
         }
     }
 
-    private func scheduleDue(_ log: PartitionLog) {
+    private func scheduleDue(_ log: OwnedPartition) {
         guard settings.rules.contains(.wakesDueActors) else { return }
         do {
             for due in try store.wakeTimes(in: log.id) {
@@ -119,13 +119,13 @@ extension Shard {
     }
 
     /// Keeps what comes before turns may run; refuses it when too much has come.
-    func wait(_ arrival: PartitionLog.Arrival, for log: PartitionLog) {
+    func wait(_ arrival: OwnedPartition.Arrival, for log: OwnedPartition) {
         if log.arrivals.count >= settings.arrivalsMax { dropExpired(log) }
         guard log.arrivals.count < settings.arrivalsMax else { return refuse(arrival, .overloaded) }
         log.arrivals.append(arrival)
     }
 
-    private func dropExpired(_ log: PartitionLog) {
+    private func dropExpired(_ log: OwnedPartition) {
         log.arrivals.removeAll { arrival in
             guard case .request(let request) = arrival, let deadline = request.deadline,
                 deadline <= reading.monotonic
@@ -135,7 +135,7 @@ extension Shard {
         }
     }
 
-    func refuse(_ arrival: PartitionLog.Arrival, _ error: ActorError) {
+    func refuse(_ arrival: OwnedPartition.Arrival, _ error: ActorError) {
         switch arrival {
         case .request(let request): request.reply(.failure(error))
         case .subscriber(let subscriber, let address): subscriber.end(of: address, error)
@@ -146,7 +146,7 @@ extension Shard {
 
     /// Lets go of everything that belongs to the epoch: nothing of it is recorded or told any more, and
     /// whoever waits hears of it.
-    private func end(_ log: PartitionLog) -> PartitionLog {
+    private func end(_ log: OwnedPartition) -> OwnedPartition {
         let (wasTakenOver, dropped) = (log.isTakenOver, log.end())
         if !wasTakenOver { startsLeft.subtractOne() }
         partitions[log.id] = nil
@@ -169,7 +169,7 @@ extension Shard {
     }
 
     /// Lets go of what is kept for all partitions together.
-    private func forget(_ ended: inout [PartitionLog]) {
+    private func forget(_ ended: inout [OwnedPartition]) {
         guard !ended.isEmpty else { return }
         let gone = Set(ended.map(\.id))
         ended = []

@@ -60,7 +60,7 @@ extension Shard {
                 try performCreating(request)
             }
         } catch let error as ActorError {
-            // That there is no such actor was read, from the tables, which have what is committed.
+            // "Not found" was read from committed tables.
             answerRead(request, with: .failure(error), at: .zero)
         } catch {
             logger.error("a request to \(address) failed: \(error)")

@@ -40,7 +40,7 @@ final class Shard: @unchecked Sendable {
     let settings: HostSettings
     let logger: Logger
 
-    var partitions: [PartitionID: PartitionLog] = [:]
+    var partitions: [PartitionID: OwnedPartition] = [:]
     var live: [ActorAddress: LiveActor] = [:]
     var subscribers: [ActorAddress: [Subscriber]] = [:]
     /// Subscriptions that wait until what is retained is committed.
@@ -57,7 +57,7 @@ final class Shard: @unchecked Sendable {
     /// process.
     var parkedRuns: Set<TimerKey> = []
     /// Partitions of which something committed waits to be let out.
-    private var releasing: [PartitionLog] = []
+    private var releasing: [OwnedPartition] = []
     /// Kinds whose runs go on when they are told to end, so that hibernating them would only cost memory.
     var stubbornKinds: Set<String> = []
     /// Actors whose stored state the code of this process cannot read.
@@ -194,7 +194,7 @@ final class Shard: @unchecked Sendable {
         }
     }
 
-    private func wake(_ key: TimerKey, in log: PartitionLog) {
+    private func wake(_ key: TimerKey, in log: OwnedPartition) {
         noteStarted(key)
         guard !isStopping else { return }
         do {
@@ -214,7 +214,7 @@ final class Shard: @unchecked Sendable {
 
     /// Appends a record to a partition's log; it leaves for the journal at the end of the round.
     /// What comes after the end of the epoch is dropped.
-    func append(_ body: consuming TurnBody, to log: PartitionLog) -> LogPosition {
+    func append(_ body: consuming TurnBody, to log: OwnedPartition) -> LogPosition {
         guard !log.isOver else { return log.position }
         trimMail(log, &body)
         let record = log.seal(body, reading)
@@ -237,7 +237,7 @@ final class Shard: @unchecked Sendable {
         whenCommitted(log, release)
     }
 
-    func whenCommitted(_ log: PartitionLog, _ release: Release) {
+    func whenCommitted(_ log: OwnedPartition, _ release: Release) {
         if log.isOver { return release.drop() }
         if !settings.rules.contains(.outputGate) { return release.perform() }
         if log.isCommitted { return release.perform() }
@@ -299,7 +299,7 @@ final class Shard: @unchecked Sendable {
     }
 
     /// Deletes what a destroyed actor has left, once nobody may ask for it any more.
-    private func remove(tombstone: StoredActor, in log: PartitionLog) {
+    private func remove(tombstone: StoredActor, in log: OwnedPartition) {
         if let expiry = tombstone.wakeAt, expiry > log.now(reading).rawValue {
             let key = TimerKey(partition: log.id, actor: tombstone.id)
             return timers.schedule(key, at: expiry)
@@ -318,7 +318,7 @@ final class Shard: @unchecked Sendable {
 
     /// - Parameter hold: keeps its code from running in this life.
     func activate(
-        _ stored: StoredActor, in log: PartitionLog, holding hold: Parking? = nil
+        _ stored: StoredActor, in log: OwnedPartition, holding hold: Parking? = nil
     ) throws -> LiveActor {
         let actor = try LiveActor(
             restoring: stored, kind: try kind(stored.address), shard: self, in: log, holding: hold)

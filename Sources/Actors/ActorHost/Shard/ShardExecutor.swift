@@ -12,11 +12,11 @@ import TimeAndChance
 /// on. A thread that comes back to the host's code asks for the seat again; what only ran a task ends there.
 /// The same happens when users' code traps: its thread never comes back.
 ///
-/// A hop between threads costs more than a small turn, so work arrives in batches: others append to an inbox
-/// and wake the thread only when it waits.
+/// A hop between threads costs more than a small turn, so work arrives in batches: others append to a work
+/// queue and wake the thread only when it waits.
 ///
-/// Sound to share: `inbox`, `spares` and `losses` are behind locks, the rest is touched only by the thread
-/// that has the seat, in the host's code, which `isCurrent` tells.
+/// Sound to share: `workQueue`, `spares` and `losses` are behind locks, the rest is touched only by the
+/// thread that has the seat, in the host's code, which `isCurrent` tells.
 final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     enum Work {
         case job(UnownedJob, GuestVisit?)
@@ -25,7 +25,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         case claim(SeatClaim)
     }
 
-    private struct Inbox: Sendable {
+    private struct WorkQueue: Sendable {
         var work: [Work] = []
         var isStopped = false
     }
@@ -49,7 +49,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         case left
     }
 
-    private let inbox = Mutex(Inbox())
+    private let workQueue = Mutex(WorkQueue())
     private let parker = Parker()
     private var local = Deque<Work>()
     /// Counts the changes between the host's code (even) and that of users (odd).
@@ -129,7 +129,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     }
 
     /// Whether a stepped executor has something to do besides what is due at some time.
-    var hasWork: Bool { !local.isEmpty || inbox.withLock { !$0.work.isEmpty } }
+    var hasWork: Bool { !local.isEmpty || workQueue.withLock { !$0.work.isEmpty } }
 
     /// Ends what `startStepped` began.
     func endStepped() { duties = nil }
@@ -182,22 +182,22 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     var progress: UInt64 { done.load(ordering: .relaxed) }
     /// Whether the thread has nothing to do.
     var isWaiting: Bool { waits.load(ordering: .relaxed) }
-    var isStopped: Bool { inbox.withLock { $0.isStopped } }
+    var isStopped: Bool { workQueue.withLock { $0.isStopped } }
 
     /// Makes the thread look at its deadline again.
     func nudge() { parker.unpark() }
 
     /// Ends the thread after the work that it has.
     func stop() {
-        inbox.withLock { $0.isStopped = true }
+        workQueue.withLock { $0.isStopped = true }
         parker.unpark()
         for spare in spares.withLock({ $0 }) { spare.parker.unpark() }
     }
 
     func post(_ work: Work) {
-        let wasEmpty = inbox.withLock { inbox in
-            inbox.work.append(work)
-            return inbox.work.count == 1
+        let wasEmpty = workQueue.withLock { workQueue in
+            workQueue.work.append(work)
+            return workQueue.work.count == 1
         }
         guard wasEmpty else { return }
         parker.unpark()
@@ -334,10 +334,10 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Does what has arrived, and hands on what comes of it.
     private func round() -> Round {
         guard let duties else { return .stopped }
-        let (hasArrived, isStopped) = inbox.withLock { inbox in
-            defer { inbox.work.removeAll(keepingCapacity: true) }
-            local.append(contentsOf: inbox.work)
-            return (!inbox.work.isEmpty, inbox.isStopped)
+        let (hasArrived, isStopped) = workQueue.withLock { workQueue in
+            defer { workQueue.work.removeAll(keepingCapacity: true) }
+            local.append(contentsOf: workQueue.work)
+            return (!workQueue.work.isEmpty, workQueue.isStopped)
         }
         duties.begin()
         var done = 0

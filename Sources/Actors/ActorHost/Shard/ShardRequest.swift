@@ -16,7 +16,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     let isKeptCall: Bool
     private var answer: (@Sendable (Result<ActorReply, ActorError>) -> Void)?
     /// The epoch in which it was begun, as long as it is not answered.
-    private(set) var log: PartitionLog?
+    private(set) var log: OwnedPartition?
     var place: Int?
     /// When the action was to come by a schedule of its actor; nil: somebody asks for it.
     var scheduledAt: Timestamp?
@@ -41,7 +41,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     }
 
     /// From here on the end of the epoch answers it, if nobody else has.
-    func begin(in log: PartitionLog) {
+    func begin(in log: OwnedPartition) {
         // One that was parked comes a second time.
         guard place == nil else { return }
         self.log = log

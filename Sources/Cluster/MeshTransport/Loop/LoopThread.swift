@@ -10,15 +10,15 @@ import Darwin
 /// The thread behind an `EventLoop`: runs jobs between two polls of libuv, and wakes from a poll when others
 /// bring some.
 ///
-/// Sound to share: `inbox` is behind a lock and `uv_async_send` may be called from anywhere; everything else
-/// is touched on the thread only, which `isCurrent` tells.
+/// Sound to share: `workQueue` is behind a lock and `uv_async_send` may be called from anywhere; everything
+/// else is touched on the thread only, which `isCurrent` tells.
 package final class LoopThread: @unchecked Sendable {
     private enum Work {
         case job(UnownedJob)
         case call(@Sendable () -> Void)
     }
 
-    private struct Inbox {
+    private struct WorkQueue {
         var work: [Work] = []
         var isEnding = false
     }
@@ -33,7 +33,7 @@ package final class LoopThread: @unchecked Sendable {
     private let idle: UnsafeMutablePointer<uv_idle_t>
     private let name: String
     private let whenEnded: @Sendable (CInt) -> Void
-    private let inbox = Mutex(Inbox())
+    private let workQueue = Mutex(WorkQueue())
     private let threadID = Atomic<UInt>(0)
     private weak var owner: EventLoop?
     private var work: [Work] = []
@@ -73,7 +73,7 @@ package final class LoopThread: @unchecked Sendable {
         precondition(result == 0, "libuv refuses a loop: \(UVError(result))")
         startedAt = uv_now(loop)
         let me = Unmanaged.passUnretained(self).toOpaque()
-        uv_async_init(loop, wakeUp) { LoopThread.of($0)?.takeInbox() }
+        uv_async_init(loop, wakeUp) { LoopThread.of($0)?.takeWorkQueue() }
         uv_prepare_init(loop, prepare)
         uv_check_init(loop, check)
         uv_idle_init(loop, idle)
@@ -137,25 +137,25 @@ package final class LoopThread: @unchecked Sendable {
 
     private func accept(_ new: Work) {
         if isCurrent { return work.append(new) }
-        let mustWake = inbox.withLock { inbox in
-            inbox.work.append(new)
-            return inbox.work.count == 1
+        let mustWake = workQueue.withLock { workQueue in
+            workQueue.work.append(new)
+            return workQueue.work.count == 1
         }
         if mustWake { uv_async_send(wakeUp) }
     }
 
     /// The owner is gone, and with it everybody who could bring a job.
     func end() {
-        inbox.withLock { $0.isEnding = true }
+        workQueue.withLock { $0.isEnding = true }
         uv_async_send(wakeUp)
     }
 
-    /// Several wake-ups may arrive as one, so all of the inbox is taken.
-    private func takeInbox() {
-        let isEnding = inbox.withLock { inbox in
-            work.append(contentsOf: inbox.work)
-            inbox.work.removeAll(keepingCapacity: true)
-            return inbox.isEnding
+    /// Several wake-ups may arrive as one, so all of the work queue is taken.
+    private func takeWorkQueue() {
+        let isEnding = workQueue.withLock { workQueue in
+            work.append(contentsOf: workQueue.work)
+            workQueue.work.removeAll(keepingCapacity: true)
+            return workQueue.isEnding
         }
         guard isEnding, uv_is_closing(apus_handle(wakeUp)) == 0 else { return }
         for handle in [apus_handle(wakeUp), apus_handle(prepare), apus_handle(check), apus_handle(idle)] {

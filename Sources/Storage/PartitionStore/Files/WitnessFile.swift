@@ -1,7 +1,7 @@
 import DurableFiles
 import Foundation
 
-/// The open file `witness` of a lane.
+/// The open file `witness` of the journal.
 final class WitnessFile {
     private let descriptor: Int32
     private let path: String

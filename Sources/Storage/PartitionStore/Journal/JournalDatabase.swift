@@ -1,7 +1,7 @@
 import Foundation
 import SQLiteDriver
 
-/// The lane's SQLite file: one row for each group commit, durable when `append` returns (R6).
+/// The journal's SQLite file: one row for each group commit, durable when `append` returns (R6).
 final class JournalDatabase {
     private let connection: Connection
     private let path: String

@@ -3,7 +3,7 @@ import Identifiers
 import ReplicationCore
 
 /// Rows that were read lately, taken apart. A row holds records of many partitions, and replicas that lag ask
-/// for the same rows once for each. Used by the lane's thread only.
+/// for the same rows once for each. Used by the journal's thread only.
 final class RowCache {
     enum Piece {
         case record(LogMark, previousHash: UInt64, bytes: Range<Int>)

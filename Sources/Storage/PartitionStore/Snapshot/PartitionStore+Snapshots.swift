@@ -74,7 +74,8 @@ extension PartitionStore {
         guard header.mark.position > applied || isDamaged else { throw .older(than: applied) }
         try snapshots.incoming.begin(header.partition)
         return SnapshotWriter(
-            header: header, image: snapshots.number(), incoming: snapshots.incoming, lane: lane,
+            header: header, image: snapshots.number(), incoming: snapshots.incoming,
+            journalWriter: journalWriter,
             queue: snapshots.queue)
     }
 

@@ -15,17 +15,18 @@ public final class SnapshotWriter: Sendable {
     private let image: UInt64
     private let incoming: IncomingTables
     private let file: IncomingFile
-    private let lane: Lane
+    private let journalWriter: JournalWriter
     private let queue: SnapshotQueue
     private let phase = Mutex(Phase.writing)
 
     /// - Parameter image: the number of the file, once it is whole.
     init(
-        header: SnapshotHeader, image: UInt64, incoming: IncomingTables, lane: Lane, queue: SnapshotQueue
+        header: SnapshotHeader, image: UInt64, incoming: IncomingTables, journalWriter: JournalWriter,
+        queue: SnapshotQueue
     ) {
         self.header = header
         self.incoming = incoming
-        self.lane = lane
+        self.journalWriter = journalWriter
         self.queue = queue
         self.image = image
         file = IncomingFile(header, path: incoming.newPath(header.partition))
@@ -69,7 +70,7 @@ public final class SnapshotWriter: Sendable {
         // As many as the journal remembers.
         let epochs = Array(header.epochs.suffix(LogIndex.epochsMax))
         let reset = LogReset(mark: header.mark, epochs: epochs, image: image)
-        if !lane.append(ControlEntry(partition: header.partition, kind: .reset(reset))) {
+        if !journalWriter.append(ControlEntry(partition: header.partition, kind: .reset(reset))) {
             incoming.end(header.partition, .failure(.store(.closed)))
         }
     }

@@ -32,12 +32,12 @@ struct GossipCluster {
         var waiting: [[UInt8]] = []
     }
 
-    /// That somebody's opinion of a node has changed.
+    /// That somebody's view of a node has changed.
     struct Change: Hashable {
         var micros: UInt64
         var observer: Int
         var node: Int
-        var standing: Standing
+        var status: MemberStatus
     }
 
     /// The mesh's own bytes around a message.
@@ -192,10 +192,10 @@ struct GossipCluster {
         for effect in effects {
             switch effect {
             case .send(let message, let node): send(message, from: index, to: Int(node.rawValue) - 1)
-            case .changed(let node, let standing):
+            case .changed(let node, let status):
                 changes.append(
                     Change(
-                        micros: micros, observer: index, node: Int(node.rawValue) - 1, standing: standing))
+                        micros: micros, observer: index, node: Int(node.rawValue) - 1, status: status))
             case .loneliness(let isLonely):
                 if isLonely { lonelyNow.insert(index) } else { lonelyNow.remove(index) }
             case .accused, .stalled, .succeeded: break

@@ -30,13 +30,13 @@ public struct GossipReport: Hashable, Sendable {
     mutating func count(_ changes: [GossipCluster.Change], sound: Range<Int>) {
         struct Saying: Hashable {
             var node: Int
-            var standing: Standing
+            var status: MemberStatus
         }
-        let said = Set(changes.map { Saying(node: $0.node, standing: $0.standing) })
-        suspicions += said.count { sound.contains($0.node) && $0.standing.state == .suspect }
-        falsePositives += said.count { sound.contains($0.node) && $0.standing.state == .unreachable }
+        let said = Set(changes.map { Saying(node: $0.node, status: $0.status) })
+        suspicions += said.count { sound.contains($0.node) && $0.status.state == .suspect }
+        falsePositives += said.count { sound.contains($0.node) && $0.status.state == .unreachable }
         stillCalledUnreachable += said.count {
-            !sound.contains($0.node) && $0.standing.state == .unreachable
+            !sound.contains($0.node) && $0.status.state == .unreachable
         }
     }
 

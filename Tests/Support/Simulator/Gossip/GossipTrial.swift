@@ -90,7 +90,7 @@ public struct GossipTrial: Hashable, Sendable {
         cluster.end(victim, isKilled: isKilled)
         cluster.run(until: start + Self.detectionLimitMicros) { $0.isKnownUnreachable(victim) }
         let changes = cluster.takeChanges()
-        let first = changes.first { $0.node == victim && $0.standing.state == .unreachable }
+        let first = changes.first { $0.node == victim && $0.status.state == .unreachable }
         report.first.append(first.map { Double($0.micros - start) / 1_000_000 } ?? .infinity)
         let isKnown = cluster.isKnownUnreachable(victim)
         report.all.append(isKnown ? Double(cluster.micros - start) / 1_000_000 : .infinity)
@@ -124,7 +124,7 @@ public struct GossipTrial: Hashable, Sendable {
         cluster.run(until: start + UInt64(seconds) * 1_000_000)
         let changes = cluster.takeChanges()
         var known: Set<Int> = []
-        for change in changes where change.node == 0 && change.standing.state == .unreachable {
+        for change in changes where change.node == 0 && change.status.state == .unreachable {
             known.insert(change.observer)
             let elapsed = Double(change.micros - start) / 1_000_000
             if known.count == 1 { report.first.append(elapsed) }

@@ -70,7 +70,7 @@ extension Simulation {
     /// The process ends, perhaps inside of an operation, perhaps because the power fails.
     func closeFiles(_ index: Int, _ process: SimulatedProcess) {
         guard let files = machines[index].files, let store = files.store else { return }
-        files.keep(process.laneWrites)
+        files.keep(process.journalWrites)
         if happens(50) {
             files.disk.die(after: Int(chance(0...20)))
             _ = store.stepJournal()
@@ -90,9 +90,9 @@ extension Simulation {
     /// - Returns: how many batches of those that wait are durable now.
     func writeJournal(_ index: Int, _ process: SimulatedProcess, through count: Int) -> Int {
         guard let files = machines[index].files, let store = files.store, count > 0 else { return count }
-        let wanted = process.laneWrites[min(count, process.laneWrites.count) - 1].batch
+        let wanted = process.journalWrites[min(count, process.journalWrites.count) - 1].batch
         while files.heard.batch < wanted, store.stepJournal() {}
-        return process.laneWrites.prefix { $0.batch <= files.heard.batch }.count
+        return process.journalWrites.prefix { $0.batch <= files.heard.batch }.count
     }
 
     /// I6: what stands in the tables is what is committed.

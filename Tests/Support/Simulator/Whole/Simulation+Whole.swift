@@ -158,7 +158,7 @@ extension Simulation {
         }
     }
 
-    /// Like `ReplicaLoop.takeInbox`.
+    /// Like `ReplicaLoop.takeWorkQueue`.
     private func takeRecords(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode) {
         guard node.store.hasNews else { return }
         let records = node.store.takeRecords()

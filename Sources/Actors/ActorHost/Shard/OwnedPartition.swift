@@ -8,7 +8,7 @@ import TimeAndChance
 /// The owner's side of one partition in one epoch: where its log ends, what waits for a commit (R17), and
 /// what else is there for as long as the epoch lasts. Another epoch gets another object.
 /// Belongs to one shard and is touched on its thread only.
-final class PartitionLog {
+final class OwnedPartition {
     /// What came before turns may run.
     enum Arrival {
         case request(ShardRequest)

@@ -2,7 +2,7 @@ import Identifiers
 import TimeAndChance
 
 /// What this node thinks of another one, for those who decide and those who look on.
-public struct Opinion: Hashable, Sendable {
+public struct MemberView: Hashable, Sendable {
     public var state: MemberState
     /// The process that is meant.
     public var incarnation: Incarnation
@@ -28,11 +28,11 @@ extension Swim {
     /// - Parameters:
     ///   - now: by the clock of `handle`.
     ///   - wall: the same moment by the wall clock.
-    public func opinions(now: Duration, wall: Timestamp) -> [NodeID: Opinion] {
+    public func views(now: Duration, wall: Timestamp) -> [NodeID: MemberView] {
         members.mapValues { member in
             let age = max(.zero, now - member.since)
             let micros = UInt64(age.wholeMicroseconds)
-            return Opinion(
+            return MemberView(
                 state: member.state, incarnation: member.incarnation,
                 since: Timestamp(rawValue: wall.rawValue > micros ? wall.rawValue - micros : 0), age: age,
                 meta: member.meta, isListed: member.isListed, accusers: member.accusers)

@@ -9,7 +9,7 @@ import Synchronization
 
 /// Leads what the mesh and the control plane report to whom it is for. Everybody lives on the same loop, so
 /// these are plain calls.
-final class Switchboard: Sendable {
+final class MeshEventRouter: Sendable {
     private struct Lines {
         var control: ControlDriver
         var replicas: ReplicaLoop

@@ -1,7 +1,7 @@
 import Identifiers
 import ReplicationCore
 
-extension LaneWriter {
+extension JournalRows {
     /// The records that follow a position, whole and in order, at least one if there is one.
     /// - Parameter bytesMax: of records; a first one that is larger goes alone.
     /// - Returns: nil if rows that held some of them are deleted.

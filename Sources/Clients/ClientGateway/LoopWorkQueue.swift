@@ -17,7 +17,7 @@ protocol DeliveryReceiver: AnyObject {
     func receive(_ delivery: Delivery)
     /// All deliveries of a burst have been received: the time to write.
     func burstEnded()
-    /// Whether the connection is part of the burst under way; kept for `LoopInbox` alone.
+    /// Whether the connection is part of the burst under way; kept for `LoopWorkQueue` alone.
     var isInBurst: Bool { get set }
 }
 
@@ -25,7 +25,7 @@ protocol DeliveryReceiver: AnyObject {
 ///
 /// A wake-up of another thread is the unit of cost (about 10 us), so only the first delivery of a burst wakes
 /// the loop; whatever comes until the loop runs goes along, for all of the loop's connections together.
-final class LoopInbox: Sendable {
+final class LoopWorkQueue: Sendable {
     private struct Entry: Sendable {
         var receiver: NIOLoopBound<any DeliveryReceiver>
         var delivery: Delivery

@@ -5,8 +5,8 @@ import Synchronization
 
 /// The journal's thread, or its steps without one: whatever was appended while it synced the last row goes
 /// into the next one.
-final class Lane: Sendable {
-    fileprivate struct Inbox {
+final class JournalWriter: Sendable {
+    fileprivate struct WorkQueue {
         var entries: [JournalEntry] = []
         /// Where each batch ends in `entries`.
         var batches: [(batch: UInt64, end: Int)] = []
@@ -27,11 +27,11 @@ final class Lane: Sendable {
         var reply: @Sendable ([LogRecord]?) -> Void
     }
 
-    private let inbox: Mutex<Inbox>
+    private let workQueue: Mutex<WorkQueue>
     /// What only the thread touches, or whoever steps.
     private struct Work {
-        var writer: LaneWriter
-        /// What was taken from the inbox; what lies before `next` is committed.
+        var writer: JournalRows
+        /// What was taken from the work queue; what lies before `next` is committed.
         var taken: [JournalEntry] = []
         var next = 0
         /// Where each batch ends in `taken`.
@@ -47,12 +47,12 @@ final class Lane: Sendable {
     private let ended = DispatchSemaphore(value: 0)
 
     init(
-        writer: sending LaneWriter, ends: [LogPosition], applier: Applier,
+        writer: sending JournalRows, ends: [LogPosition], applier: Applier,
         stopping: Stopping, polls: Bool
     ) {
         self.polls = polls
         work = Mutex(Work(writer: writer))
-        inbox = Mutex(Inbox(ends: ends))
+        workQueue = Mutex(WorkQueue(ends: ends))
         self.applier = applier
         self.stopping = stopping
     }
@@ -60,10 +60,10 @@ final class Lane: Sendable {
     /// Queues the records. Never waits for the disk.
     func append(_ records: [SealedRecord]) {
         applier.addBacklog(records.reduce(0) { $0 + $1.bytes.count })
-        let mustWake = inbox.withLock { inbox in
-            for record in records { inbox.add(record) }
-            defer { inbox.isAsleep = false }
-            return inbox.isAsleep
+        let mustWake = workQueue.withLock { workQueue in
+            for record in records { workQueue.add(record) }
+            defer { workQueue.isAsleep = false }
+            return workQueue.isAsleep
         }
         if mustWake { bell.ring() }
     }
@@ -77,33 +77,34 @@ final class Lane: Sendable {
                 bytes += record.bytes.count
             case .control(let control):
                 guard case .truncate(let position) = control.kind else { continue }
-                // Before the lane can get to it, and before the caller can commit anything behind it.
+                // Before the journal writer can get to it, and before the caller can commit anything behind
+                // it.
                 applier.expectCut(control.partition, after: position)
             }
         }
         applier.addBacklog(bytes)
-        let mustWake = inbox.withLock { inbox in
+        let mustWake = workQueue.withLock { workQueue in
             for entry in entries {
                 switch entry {
-                case .record(let record): inbox.add(record)
-                case .control(let control): inbox.add(control)
+                case .record(let record): workQueue.add(record)
+                case .control(let control): workQueue.add(control)
                 }
             }
-            inbox.batches.append((batch, inbox.entries.count))
-            defer { inbox.isAsleep = false }
-            return inbox.isAsleep
+            workQueue.batches.append((batch, workQueue.entries.count))
+            defer { workQueue.isAsleep = false }
+            return workQueue.isAsleep
         }
         if mustWake { bell.ring() }
     }
 
     /// Queues that a partition's log begins anew, after everything appended so far.
-    /// - Returns: false if the lane has ended.
+    /// - Returns: false if the journal writer has ended.
     func append(_ reset: ControlEntry) -> Bool {
-        let (mustWake, isEnded) = inbox.withLock { inbox in
-            if inbox.isEnded { return (false, true) }
-            inbox.add(reset)
-            defer { inbox.isAsleep = false }
-            return (inbox.isAsleep, false)
+        let (mustWake, isEnded) = workQueue.withLock { workQueue in
+            if workQueue.isEnded { return (false, true) }
+            workQueue.add(reset)
+            defer { workQueue.isAsleep = false }
+            return (workQueue.isAsleep, false)
         }
         if mustWake { bell.ring() }
         return !isEnded
@@ -111,11 +112,11 @@ final class Lane: Sendable {
 
     /// Reads between two commits, and answers on the journal's thread.
     func read(_ read: Read) {
-        let (mustWake, isEnded) = inbox.withLock { inbox in
-            if inbox.isEnded { return (false, true) }
-            inbox.reads.append(read)
-            defer { inbox.isAsleep = false }
-            return (inbox.isAsleep, false)
+        let (mustWake, isEnded) = workQueue.withLock { workQueue in
+            if workQueue.isEnded { return (false, true) }
+            workQueue.reads.append(read)
+            defer { workQueue.isAsleep = false }
+            return (workQueue.isAsleep, false)
         }
         if mustWake { bell.ring() }
         if isEnded { read.reply(nil) }
@@ -123,10 +124,10 @@ final class Lane: Sendable {
 
     /// Answers what nobody will read any more.
     private func endReads() {
-        let reads = inbox.withLock { inbox in
-            defer { inbox.reads = [] }
-            inbox.isEnded = true
-            return inbox.reads
+        let reads = workQueue.withLock { workQueue in
+            defer { workQueue.reads = [] }
+            workQueue.isEnded = true
+            return workQueue.reads
         }
         for read in reads { read.reply(nil) }
     }
@@ -141,11 +142,11 @@ final class Lane: Sendable {
         work.withLock { $0?.onCommit = onCommit }
     }
 
-    func start() { Thread.detach(named: "apus.lane.0") { [self] in run() } }
+    func start() { Thread.detach(named: "apus.journal") { [self] in run() } }
 
     /// Ends the thread after everything appended was committed.
     func requestStop() {
-        inbox.withLock { $0.isClosing = true }
+        workQueue.withLock { $0.isClosing = true }
         bell.ring()
     }
 
@@ -159,7 +160,7 @@ final class Lane: Sendable {
             switch step() {
             case .worked: continue
             case .idle(let wait):
-                polling?.wait { inbox.withLock { !$0.isAsleep } }
+                polling?.wait { workQueue.withLock { !$0.isAsleep } }
                 bell.wait(atMost: wait)
             case .ended: return
             }
@@ -195,13 +196,13 @@ final class Lane: Sendable {
         }
         work.taken.removeAll(keepingCapacity: work.taken.capacity < 65_536)
         work.next = 0
-        let (isClosing, read) = inbox.withLock { inbox in
-            swap(&inbox.entries, &work.taken)
-            work.batches = inbox.batches
-            inbox.batches.removeAll()
-            let read = inbox.reads.isEmpty ? nil : inbox.reads.removeFirst()
-            inbox.isAsleep = work.taken.isEmpty && read == nil
-            return (inbox.isClosing, read)
+        let (isClosing, read) = workQueue.withLock { workQueue in
+            swap(&workQueue.entries, &work.taken)
+            work.batches = workQueue.batches
+            workQueue.batches.removeAll()
+            let read = workQueue.reads.isEmpty ? nil : workQueue.reads.removeFirst()
+            workQueue.isAsleep = work.taken.isEmpty && read == nil
+            return (workQueue.isClosing, read)
         }
         // One at a time, so that commits never wait for many.
         if let read {
@@ -230,7 +231,7 @@ final class Lane: Sendable {
         try work.writer.tidy()
     }
 
-    private func answer(_ read: Read, _ writer: LaneWriter) throws(StoreError) {
+    private func answer(_ read: Read, _ writer: JournalRows) throws(StoreError) {
         do throws(StoreError) {
             read.reply(
                 try writer.records(of: read.partition, after: read.position, bytesMax: read.bytesMax))
@@ -252,15 +253,15 @@ final class Lane: Sendable {
     /// Lets go of the files as a crash would; nobody is told.
     func abandon() {
         work.withLock { $0 = nil }
-        inbox.withLock { inbox in
-            inbox.isEnded = true
-            inbox.reads = []
-            inbox.entries = []
+        workQueue.withLock { workQueue in
+            workQueue.isEnded = true
+            workQueue.reads = []
+            workQueue.entries = []
         }
     }
 }
 
-extension Lane.Inbox {
+extension JournalWriter.WorkQueue {
     fileprivate mutating func add(_ record: SealedRecord) {
         let index = Int(record.partition.rawValue)
         // A gap or a repetition would be found as damage at the next start, when it is too late (D17).

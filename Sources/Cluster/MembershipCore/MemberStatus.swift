@@ -3,9 +3,9 @@ import Identifiers
 /// How a member seems to be. None of it is the truth: gossip suggests, the control plane decides.
 public enum MemberState: UInt8, CaseIterable, Hashable, Comparable, Sendable, CustomStringConvertible {
     case alive = 1
-    /// It did not answer somebody, and may still object.
+    /// It did not answer somebody, and may still refute.
     case suspect = 2
-    /// It did not object for long enough. There is no "dead": that is decided above, by more than silence.
+    /// It did not refute for long enough. There is no "dead": that is decided above, by more than silence.
     case unreachable = 3
     /// It has said that its process ends.
     case left = 4
@@ -29,10 +29,10 @@ public enum MemberState: UInt8, CaseIterable, Hashable, Comparable, Sendable, Cu
 /// `unreachable(i)` < `alive(i + 1)`. Only the member itself counts its SWIM incarnation up, so whoever was
 /// called unreachable comes back by its own word or as a new process (Das, Gupta and Motivala, "SWIM", 2002,
 /// 4.2).
-public struct Standing: Hashable, Comparable, Sendable {
+public struct MemberStatus: Hashable, Comparable, Sendable {
     /// The process that is meant.
     public var incarnation: Incarnation
-    /// How often that process has objected to being suspected.
+    /// How often that process has refuted a suspicion.
     public var swimIncarnation: UInt64
     public var state: MemberState
 
@@ -54,7 +54,7 @@ public struct Member: Hashable, Sendable {
     /// Who accused it, at the most.
     static let accusersMax = 8
 
-    public internal(set) var standing: Standing
+    public internal(set) var status: MemberStatus
     /// When the state changed last, by the clock of whoever asks the core.
     public internal(set) var since: Duration
     public internal(set) var meta = NodeMeta()
@@ -64,8 +64,8 @@ public struct Member: Hashable, Sendable {
     /// Nodes that found it silent themselves, or concluded that it is unreachable; some of them, if many did.
     public internal(set) var accusers: [NodeID] = []
 
-    public var state: MemberState { standing.state }
-    public var incarnation: Incarnation { standing.incarnation }
+    public var state: MemberState { status.state }
+    public var incarnation: Incarnation { status.incarnation }
     /// Whether messages to it are worth sending.
     var isThere: Bool { state <= .suspect }
 

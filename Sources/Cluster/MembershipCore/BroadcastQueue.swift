@@ -2,7 +2,7 @@ import Identifiers
 
 /// Rumours that ride on messages until enough of them have left: one for each node, the newest, and those
 /// that were sent least go first (SWIM, 4.1).
-struct RumourQueue: Sendable {
+struct BroadcastQueue: Sendable {
     private struct Entry: Comparable {
         var rumour: Rumour
         var transmissions: Int

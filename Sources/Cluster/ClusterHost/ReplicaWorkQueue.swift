@@ -6,7 +6,7 @@ import Synchronization
 
 /// What other threads bring to the replicas: records of the shards, news of the journal. Gathers until the
 /// loop gets to it, so that one wake-up serves many.
-final class ReplicaInbox: Sendable {
+final class ReplicaWorkQueue: Sendable {
     /// What has gathered.
     struct Content {
         var records: [SealedRecord] = []

@@ -1,7 +1,7 @@
 import Identifiers
 
-/// What only the lane's thread touches: the journal, its witness, and the row that is being gathered.
-struct LaneWriter {
+/// What only the journal's thread touches: the journal, its witness, and the row that is being gathered.
+struct JournalRows {
     /// As much as is on its way to one node together.
     private static let rowCacheBytesMax = 48 << 20
     private static let rowCacheIdle = Duration.seconds(1)

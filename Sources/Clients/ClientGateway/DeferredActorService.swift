@@ -5,7 +5,7 @@ import Synchronization
 /// Stands for a service that is not there yet: answers everything with the reason, until it is.
 ///
 /// A node that is not a member of its cluster yet has a gateway all the same, or nobody could make it one.
-public final class ServiceInWaiting: ActorService {
+public final class DeferredActorService: ActorService {
     private struct State {
         var service: (any ActorService)?
         var obstacle: ActorError
