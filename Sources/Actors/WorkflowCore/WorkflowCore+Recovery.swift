@@ -32,7 +32,7 @@ public enum RecoveryRefusal: Error, Hashable, Sendable, CustomStringConvertible 
         switch self {
         case .undone(let steps):
             "what the run had done was undone (\(Self.list(steps))), so there is nothing to go on from; "
-                + "destroy the actor and create it anew"
+                + "`restart` lets the run begin anew"
         case .hasHappened(let step):
             "the effect of step \"\(step)\" has happened, and only its commit turn has failed: another "
                 + "attempt would do it twice"

@@ -323,7 +323,7 @@ struct RunCoreTests {
         },
         WakeRow(name: "completed", wake: .never) { $0.end(.completed, nil, at: start) },
         WakeRow(name: "its actor is parked", wake: .never) { run in
-            run.record.parking = Parking(cause: .byHand, reason: "", since: 1)
+            run.park(Parking(cause: .byHand, reason: "", since: 1))
         },
     ]
 

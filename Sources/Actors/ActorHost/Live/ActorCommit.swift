@@ -76,4 +76,15 @@ struct ActorCommit {
         guard case .set(.state, let state) = operation else { return body.append(operation) }
         for part in self.state.operations(for: state, mayEdit: mayEditState) { body.append(part) }
     }
+
+    /// The record of an actor that is not in memory. A new entry of its history makes its run due.
+    static func record(of actor: ActorID, _ entry: HistoryEntry?, _ operations: [TurnOperation]) -> TurnBody {
+        var body = TurnBody(actor: actor)
+        if let entry {
+            body.append(TurnOperation(entry))
+            body.append(.wake(at: WakeTime.atOnce.stored))
+        }
+        for operation in operations { body.append(operation) }
+        return body
+    }
 }

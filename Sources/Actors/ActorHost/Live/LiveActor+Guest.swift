@@ -149,10 +149,6 @@ extension LiveActor: Guest {
         whenFree { [self] in _ = strike(reason, isLast: true) }
     }
 
-    /// How often an actor's code may end a thread within `strikeSpan` before the actor is parked.
-    static let strikesMax = 3
-    private static let strikeSpan = Duration.hours(1)
-
     /// Notes that the actor's code has cost the node a thread, and parks the actor if that happens too often.
     /// - Parameter isLast: it is not to happen again.
     /// - Returns: whether the actor is parked, or on its way out of memory.
@@ -162,13 +158,7 @@ extension LiveActor: Guest {
             shard.logger.warning("\(address) has left this memory, and does not count this")
             return true
         }
-        let time = now
-        let span = UInt64(clamping: Self.strikeSpan.wholeMicroseconds)
-        run.record.strikes.removeAll { $0.time &+ span < time.rawValue }
-        run.record.strikes.append(Strike(time: time.rawValue, reason: reason))
-        run.isChanged = true
-        let mustPark =
-            run.record.strikes.count >= Self.strikesMax && shard.settings.rules.contains(.parksCulprits)
+        let mustPark = run.strike(reason, at: now) && shard.settings.rules.contains(.parksCulprits)
         guard isLast || mustPark else {
             // One that is on its way out has the same code in its next life.
             record([]) {}

@@ -41,8 +41,7 @@ extension LiveActor {
     func park(_ parking: Parking, _ operations: [TurnOperation], _ tell: @escaping () -> Void) {
         if code.task != nil { run.describe() }
         interruptSteps()
-        run.record.parking = parking
-        run.isChanged = true
+        run.park(parking)
         record(operations, tell)
         shard.logger.error(
             "\(address) is parked, none of its code runs until it is released: \(parking.reason)")

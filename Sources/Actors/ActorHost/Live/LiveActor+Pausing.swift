@@ -9,10 +9,7 @@ extension LiveActor {
     // MARK: Pausing
 
     func pause(_ steering: Steering, _ request: ShardRequest) throws {
-        guard !run.record.status.hasEnded, !run.record.status.standsStill else {
-            return answer(request, "the run is \(run.record.status.name), there is nothing to pause")
-        }
-        try refuseDuringOnlyAttempt()
+        guard try admit(.pause, request) != nil else { return }
         try takeHold()
         interruptSteps()
         run.pause(steering.describe("paused"), at: now)
@@ -36,16 +33,14 @@ extension LiveActor {
     func pauseAtStart() {
         let why = "the node was started with --pause"
         run.pause(why, at: now)
-        run.record.note(SteeringRecord(time: now.rawValue, by: "", command: "pause", outcome: why))
+        run.note(SteeringRecord(time: now.rawValue, by: "", command: "pause", outcome: why))
         record([]) {}
         closeRun()
         arm()
     }
 
     func resume(_ steering: Steering, _ request: ShardRequest) throws {
-        guard run.record.status == .paused else {
-            return answer(request, "the run is \(run.record.status.name), and not paused")
-        }
+        guard try admit(.resume, request) != nil else { return }
         try takeHold(needsCode: true)
         run.resume(at: now)
         let (memory, tell) = note(steering, request, "the run goes on")
@@ -55,21 +50,8 @@ extension LiveActor {
     // MARK: Cancelling
 
     func cancel(_ steering: Steering, _ request: ShardRequest, undoing: Bool) throws {
-        guard !run.record.status.hasEnded else {
-            return answer(request, "the run is \(run.record.status.name) already")
-        }
-        // One that stands still in the middle of its undoing can at least be ended.
-        guard run.unwinding == nil && run.record.failure == nil || run.record.status.standsStill && !undoing
-        else {
-            return answer(request, "the run has failed, and is undone already")
-        }
-        let isUndone = undoing && !run.history.rollbacks(under: .root).isEmpty
-        guard !isUndone || run.record.status != .stalled else {
-            throw ActorError(
-                "not_recoverable",
-                "the run is stalled, so its code cannot undo anything: \(run.record.detail)",
-                group: "actor")
-        }
+        guard let verdict = try admit(.cancel(undoing: undoing), request) else { return }
+        let isUndone = verdict == .undoFirst
         try takeHold(needsCode: isUndone)
         interruptSteps()
         let (operations, tellSenders) = releaseAllMessages(Self.runEndedError)
@@ -88,40 +70,5 @@ extension LiveActor {
             tell()
             tellSenders()
         }
-    }
-
-    // MARK: Both
-
-    /// What may be tried only once is not cut off.
-    func refuseDuringOnlyAttempt() throws(ActorError) {
-        guard let step = run.onlyAttempt else { return }
-        throw ActorError(
-            "not_pausable",
-            """
-            the step "\(step)" is under way and may be tried only once; give the command \
-            when the step has ended
-            """, group: "actor")
-    }
-
-    /// An actor that was fetched for this command alone is none that is parked.
-    /// - Parameter needsCode: the command lets the run's code go on.
-    func takeHold(needsCode: Bool = false) throws {
-        if isHeld {
-            (run.record.parking, refusal) = (nil, nil)
-        } else if let parking = run.record.parking {
-            throw ActorError.parked(address, parking)
-        } else if needsCode, let refusal {
-            throw refusal
-        }
-    }
-
-    /// Lets the run's code go over its history, and on from there.
-    func goOn(_ operations: [TurnOperation], _ tell: @escaping () -> Void) {
-        run.comeAgain()
-        record(operations, tell)
-        // One that was fetched for the command leaves memory, and comes back with its code.
-        guard !isHeld else { return }
-        replayRun()
-        arm()
     }
 }

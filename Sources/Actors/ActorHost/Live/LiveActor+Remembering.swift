@@ -5,7 +5,7 @@ import MailboxCore
 import PartitionStore
 import TimeAndChance
 
-/// Reads the requests that an actor remembers (A13). A day of idempotency keys can be many: the actor serves
+/// The requests that an actor remembers (A13). A day of idempotency keys can be many: the actor serves
 /// after the first page, and looks single keys up until the others have come, a page in each round.
 extension LiveActor {
     private static let requestsPerPage = 128
@@ -74,6 +74,86 @@ extension LiveActor {
                 // The request that woke the actor could forget nothing, and may be the only one.
                 commit.add(deduplication.sweep(now.rawValue).map(TurnOperation.init))
             }
+        }
+    }
+
+    /// Remembers a reply in the record of its effect (A13).
+    func remember(
+        _ identity: RequestIdentityID, acknowledged: UInt64 = 0, _ outcome: DeduplicationCore.Outcome
+    ) -> [TurnOperation] {
+        deduplication.record(identity, outcome, acknowledged: acknowledged, at: now.rawValue)
+            .map(TurnOperation.init)
+    }
+
+    func remember(
+        _ identity: RequestIdentity?, _ outcome: DeduplicationCore.Outcome
+    ) -> [TurnOperation] {
+        guard let identity else { return [] }
+        return remember(identity.identityInActor, acknowledged: identity.acknowledged, outcome)
+    }
+
+    func repeatReply(_ outcome: DeduplicationCore.Outcome, _ request: ShardRequest) {
+        shard.counters.repliesRepeated += 1
+        switch outcome {
+        case .destroyed: request.reply(.failure(.destroyed(address)))
+        case .message(let number):
+            guard case .request(_, _, let timeout, _) = request.request.operation else {
+                return request.reply(
+                    .failure(.badRequest("this request's identity was used for another request")))
+            }
+            wait(for: number, timeout, request)
+        case .reply(let bytes):
+            do {
+                let reply = try ReplyRecord.decode(bytes)
+                whenCommitted { request.reply(reply) }
+            } catch {
+                shard.logger.error("a recorded reply of \(address) cannot be read: \(error)")
+                request.reply(.failure(.internalError))
+            }
+        }
+    }
+
+    /// Whether that request created this actor (A13).
+    func wasCreated(by identity: RequestIdentity?) throws(ActorError) -> Bool {
+        guard let identity else { return false }
+        return try recall(identity.identityInActor) == .known(.reply(ReplyRecord.creation))
+    }
+
+    /// Whether that request was one of an earlier actor of this key.
+    func outlives(_ identity: RequestIdentity?) throws(ActorError) -> Bool {
+        guard let identity else { return false }
+        return try recall(identity.identityInActor) == .known(.destroyed)
+    }
+}
+
+extension ActorRequest {
+    /// What the actor recognises the request by. A message's deduplication key stands above whoever sends it.
+    package var identityInActor: RequestIdentityID? {
+        switch operation {
+        case .send(let queue, _, let options):
+            if let key = options.deduplicationKey {
+                return .message(queue: queue, key: key, isAwaited: false)
+            }
+        case .request(let queue, _, _, let options):
+            if let key = options.deduplicationKey {
+                return .message(queue: queue, key: key, isAwaited: true)
+            }
+        default: break
+        }
+        return identity?.identityInActor
+    }
+}
+
+extension RequestIdentity {
+    /// The session has the replies of all requests up to this one.
+    var acknowledged: UInt64 {
+        if case .session(_, _, let acknowledged) = self { acknowledged } else { 0 }
+    }
+
+    package var identityInActor: RequestIdentityID {
+        switch self {
+        case .session(let id, let sequence, _): .session(id, sequence: sequence)
+        case .key(let key): .key(key)
         }
     }
 }

@@ -42,7 +42,7 @@ extension LiveActor {
 
     /// Records an actor that has nothing yet, without any of its code.
     func createEmpty(replacing tombstone: Tombstone?, for source: String) {
-        (run.record.parking, run.isChanged) = (parking(restoring: source), true)
+        run.park(parking(restoring: source))
         let operations = creation(replacing: tombstone, at: now) + [.set(.state, Array("{}".utf8))]
         append(operations, of: tombstone?.id, wake: .never)
         id = ActorID(rawValue: lastPosition.rawValue)
@@ -58,8 +58,8 @@ extension LiveActor {
         operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
         let whole = Parking(
             cause: .byHand, reason: Steering.restored + source.prefix(100), since: now.rawValue)
-        run.record.parking = piece.isLast ? whole : parking
-        (run.isChanged, refusal) = (true, .parked(address, parking))
+        run.park(piece.isLast ? whole : parking)
+        refusal = .parked(address, parking)
         if piece.isLast {
             let (memory, tell) = note(steering, request, "the actor is restored from \(source)")
             record(operations + memory, tell)
@@ -81,7 +81,7 @@ extension LiveActor {
         restored.life.origin = origin == id.rawValue ? nil : origin
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
         let returned = run.record.status.hasEnded ? [] : takeBack(from: scopesUnderWay, where: staysOpen)
-        run.record = restored
+        run.replaceRecord(by: restored)
         let deletions = ActorImage.spaces.map { space -> TurnOperation in
             let last =
                 space == .message

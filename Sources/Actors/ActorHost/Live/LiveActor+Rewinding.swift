@@ -10,12 +10,8 @@ extension LiveActor {
     // MARK: Going back
 
     func rewind(_ steering: Steering, _ request: ShardRequest, to step: String, isPreview: Bool) throws {
-        if !isPreview { try refuseDuringOnlyAttempt() }
-        guard run.record.life.rewinds.count < RunLife.rewindsMax else {
-            throw ActorError(
-                "not_recoverable", "the run went back \(RunLife.rewindsMax) times already; begin it anew",
-                group: "actor")
-        }
+        // A preview cuts nothing off.
+        if !isPreview || run.onlyAttempt == nil { try admit(.rewind, request) }
         try loadHistory()
         let plan = try rewind(to: step)
         if isPreview { return answer(request, "the run would go back to \(Self.describe(plan))") }
@@ -24,8 +20,7 @@ extension LiveActor {
         closeRun()
         // With the attempts that were cut off just now.
         let rewind = try rewind(to: step)
-        run.record.life.rewind(to: run.history.nextSequence)
-        (run.record.failure, run.record.crashWakes) = (nil, 0)
+        run.noteRewind()
         let operations =
             apply(rewind.recovery)
             + rewind.returned.map { putBack($0, after: .zero, delivery: $0.delivery) }
@@ -67,7 +62,7 @@ extension LiveActor {
     // MARK: Beginning anew
 
     func restart(_ steering: Steering, _ request: ShardRequest, input: [UInt8]?) throws {
-        try refuseDuringOnlyAttempt()
+        try admit(.restart, request)
         if let input { try refusingMisfits { try kind.validate(input: input) } }
         try loadHistory()
         try takeHold(needsCode: true)

@@ -37,8 +37,7 @@ extension LiveActor {
                 return stall(
                     "the run returns \(output.count) bytes, and \(RunRecord.outputBytesMax) are the limit")
             }
-            run.record.output = output == Payload.null.bytes ? nil : output
-            run.end(.completed, nil, at: now)
+            run.complete(with: output == Payload.null.bytes ? nil : output, at: now)
             code.finish()
             recordEnd()
         case .failure(let failure):

@@ -164,7 +164,7 @@ final class LiveActor: @unchecked Sendable {
         commit = ActorCommit(after: stored, record)
         run = RunCore(record, wake: commit.wake)
         isHeld = hold != nil && record.parking == nil
-        if isHeld { run.record.parking = hold }
+        if isHeld { run.hold(hold) }
         pages = StoredPages(shard.store, log.id)
         pages.name(stored.id)
         database = LiveDatabase(

@@ -67,7 +67,8 @@ extension LiveActor {
         for (_, action) in actions.sorted(by: { $0.key < $1.key }) {
             if let identity = action.identity { extra += remember(identity, .destroyed) }
         }
-        run.record = RunRecord(status: .destroyed, since: now.rawValue, startedAt: run.record.startedAt)
+        run.replaceRecord(
+            by: RunRecord(status: .destroyed, since: now.rawValue, startedAt: run.record.startedAt))
         run.isChanged = !deduplication.isEmpty
         guard !deduplication.isEmpty else { return [.destroy] + extra.filter(\.isOfPartition) }
         let spaces = ItemSpace.allCases.filter { $0 != .deduplication && !$0.isOfPartition }

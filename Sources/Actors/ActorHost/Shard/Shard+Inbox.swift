@@ -185,6 +185,7 @@ extension Shard {
                 return drop(message, place)
             }
             var operations: [TurnOperation] = []
+            var answer: HistoryEntry?
             switch message.content {
             case .answer(let number, let reply):
                 let run = try stored.runRecord()
@@ -195,13 +196,9 @@ extension Shard {
                 guard let call = core.waitingCall(partition: place.source.rawValue, number: number),
                     case .call(let sent, let deadline, _) = call.operation
                 else { return drop(message, place) }
-                let entry = core.record(
+                answer = core.record(
                     .call(sent, deadline: deadline, .answered(reply)), at: call.node,
                     time: log.now(reading).rawValue)
-                operations = [
-                    TurnOperation(entry),
-                    .wake(at: WakeTime.atOnce.stored),
-                ]
             case .returned(let queue, let body, let error):
                 var messages = UndeliveredMessages()
                 for item in try store.items(of: stored.id, in: log.id, space: .undelivered) {
@@ -213,9 +210,7 @@ extension Shard {
                         error: error))
             case .send, .call: break
             }
-            var body = TurnBody(actor: stored.id)
-            for operation in operations + [note(place)] { body.append(operation) }
-            _ = append(body, to: log)
+            _ = append(ActorCommit.record(of: stored.id, answer, operations + [note(place)]), to: log)
             return .performed
         } catch {
             logger.error("an answer to \(message.target) has to wait: \(error)")

@@ -304,9 +304,7 @@ final class Shard: @unchecked Sendable {
             let key = TimerKey(partition: log.id, actor: tombstone.id)
             return timers.schedule(key, at: expiry)
         }
-        var body = TurnBody(actor: tombstone.id)
-        body.append(.destroy)
-        _ = append(body, to: log)
+        _ = append(ActorCommit.record(of: tombstone.id, nil, [.destroy]), to: log)
     }
 
     func kind(_ address: ActorAddress) throws(ActorError) -> any ActorKindDefinition {
@@ -340,7 +338,7 @@ final class Shard: @unchecked Sendable {
         replacing tombstone: Tombstone?
     ) throws -> LiveActor {
         guard let log = partitions[partition], log.isServing else { throw ActorError.notOwner }
-        guard unborn[address, default: 0] < LiveActor.strikesMax else {
+        guard unborn[address, default: 0] < RunCore.strikesMax else {
             throw ActorError(
                 "quarantined", "the code that makes \(address) has trapped each time", group: "actor")
         }

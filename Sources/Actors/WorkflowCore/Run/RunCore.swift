@@ -37,7 +37,7 @@ public struct RunCore: ~Copyable, Sendable {
 
     public var history: WorkflowCore
     /// How the run stands, as it is stored.
-    public var record: RunRecord
+    public internal(set) var record: RunRecord
     /// Whether the next record of the actor must have `record`.
     public var isChanged = false
     /// Whether the code may not go on in this life.
@@ -277,8 +277,12 @@ public struct RunCore: ~Copyable, Sendable {
 
 /// What ends a run, lets it stand still, and lets it go on.
 extension RunCore {
-    /// The type of a failure that is none: a person has cancelled the run. No Swift type is named so.
-    private static let cancellation = "cancelled by hand"
+    /// The run's code has returned.
+    /// - Parameter output: as JSON; nil for nothing.
+    public mutating func complete(with output: [UInt8]?, at time: Timestamp) {
+        record.output = output
+        end(.completed, nil, at: time)
+    }
 
     /// The run ends for good (W6).
     public mutating func end(_ status: RunStatus, _ failure: FailureRecord?, at time: Timestamp) {
@@ -296,7 +300,7 @@ extension RunCore {
     /// What it did is undone: it ends.
     public mutating func endUnwinding(at time: Timestamp) {
         guard let failure = unwinding else { return }
-        end(failure.type == Self.cancellation ? .cancelled : .failed, failure, at: time)
+        end(failure.isCancellation ? .cancelled : .failed, failure, at: time)
     }
 
     /// The run stands still until it has other code (W7).
@@ -322,7 +326,7 @@ extension RunCore {
 
     /// A person ends the run, after what it did was undone.
     public mutating func cancelUndoing(_ why: String, at time: Timestamp) {
-        let failure = FailureRecord(type: Self.cancellation, message: why)
+        let failure = FailureRecord(type: FailureRecord.cancellation, message: why)
         turn(to: .rollingBack, at: time, failure: failure)
         // What goes on from here is another operation than the one under which a process may have ended.
         record.crashWakes = 0
@@ -335,6 +339,12 @@ extension RunCore {
         let isUndoing = recovery.isRollback || record.status == .stalled && record.failure != nil
         turn(
             to: isUndoing ? .rollingBack : .running, at: time, failure: isUndoing ? record.failure : nil)
+    }
+
+    /// The run goes back: what it does from here on has other idempotency keys. `apply` changes its history.
+    public mutating func noteRewind() {
+        record.life.rewind(to: history.nextSequence)
+        (record.failure, record.crashWakes) = (nil, 0)
     }
 
     /// The run begins anew, as another one.
@@ -355,4 +365,12 @@ extension RunCore {
         record = record.turned(to: status, since: time.rawValue, detail: detail, failure: failure)
         isChanged = true
     }
+}
+
+extension FailureRecord {
+    /// The type of a failure that is none: a person has cancelled the run. No Swift type is named so.
+    fileprivate static let cancellation = "cancelled by hand"
+
+    /// Whether the run is undone because a person has cancelled it.
+    public var isCancellation: Bool { type == Self.cancellation }
 }

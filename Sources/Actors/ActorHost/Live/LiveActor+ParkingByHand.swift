@@ -1,0 +1,54 @@
+import Apus
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import PartitionStore
+import TimeAndChance
+import WorkflowCore
+
+/// Parks and releases an actor at the command of a person.
+extension LiveActor {
+    /// What is told of an actor that a person parks.
+    static func parking(by steering: Steering, at time: Timestamp) -> Parking {
+        Parking(cause: .byHand, reason: steering.describe("parked"), since: time.rawValue)
+    }
+
+    /// The command is done, or there was nothing to do: the actor is what it was, and leaves memory.
+    func leaveHeld() {
+        run.hold(nil)
+        refusal = nil
+        phase = .departing
+        shard.depart(self)
+    }
+
+    func park(_ steering: Steering, _ request: ShardRequest) {
+        if let parking = run.record.parking, !isHeld {
+            return answer(request, "the actor is \(parking.statusName) already: \(parking.reason)")
+        }
+        let parking = run.record.parking ?? Self.parking(by: steering, at: now)
+        let (memory, tell) = note(steering, request, parking.reason)
+        guard isHeld else { return park(parking, memory, tell) }
+        isHeld = false
+        record(memory, tell)
+    }
+
+    func release(_ steering: Steering, _ request: ShardRequest) throws {
+        guard run.record.parking != nil, !isHeld else {
+            if let unreadable { throw unreadable }
+            return answer(request, "the actor is not parked")
+        }
+        try refuseIfHalfRestored()
+        let (memory, tell) = note(steering, request, "its code runs again")
+        leaveReleased(memory, tell)
+    }
+
+    /// Ends the parking. The actor leaves memory without its code, and comes back with it.
+    func leaveReleased(_ operations: [TurnOperation], _ tell: @escaping () -> Void) {
+        run.unpark()
+        refusal = nil
+        shard.parkedRuns.remove(timerKey)
+        record(operations, tell)
+        (phase, isReleased, isHeld) = (.departing, !isHeld, false)
+        whenCommitted { [self] in shard.depart(self) }
+    }
+}

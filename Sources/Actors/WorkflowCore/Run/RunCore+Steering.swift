@@ -1,0 +1,53 @@
+/// Decides which commands of people a run takes, as it stands.
+extension RunCore {
+    /// A command whose effect depends on how the run stands.
+    public enum Command: Hashable, Sendable {
+        case pause, resume, rewind, restart
+        case cancel(undoing: Bool)
+    }
+
+    /// What becomes of a command.
+    public enum Verdict: Hashable, Sendable {
+        case perform
+        /// A cancellation that has steps to undo.
+        case undoFirst
+        /// The command changes nothing, for this reason.
+        case nothingToDo(String)
+        /// A step that may be tried only once is under way, and is not cut off.
+        case notNow(step: HistoryPath)
+        case impossible(String)
+    }
+
+    public func verdict(on command: Command) -> Verdict {
+        let status = record.status
+        switch command {
+        case .pause where status.hasEnded || status.standsStill:
+            return .nothingToDo("the run is \(status.name), there is nothing to pause")
+        case .resume:
+            return status == .paused ? .perform : .nothingToDo("the run is \(status.name), and not paused")
+        case .rewind where record.life.rewinds.count >= RunLife.rewindsMax:
+            return .impossible("the run went back \(RunLife.rewindsMax) times already; begin it anew")
+        case .pause, .rewind, .restart: return onlyAttempt.map { .notNow(step: $0) } ?? .perform
+        case .cancel(let undoing): return verdictOnCancel(undoing: undoing)
+        }
+    }
+
+    private func verdictOnCancel(undoing: Bool) -> Verdict {
+        let status = record.status
+        guard !status.hasEnded else { return .nothingToDo("the run is \(status.name) already") }
+        // A run that stands still in the middle of its undoing can at least be ended.
+        if let failure = unwinding ?? record.failure, undoing || !status.standsStill {
+            let cause = failure.isCancellation ? "was cancelled" : "has failed"
+            return .nothingToDo("the run \(cause), and is undone already")
+        }
+        guard undoing, !history.rollbacks(under: .root).isEmpty else { return .perform }
+        guard status == .stalled else { return .undoFirst }
+        return .impossible("the run is stalled, so its code cannot undo anything: \(record.detail)")
+    }
+
+    /// Notes who has steered the run.
+    public mutating func note(_ steering: SteeringRecord) {
+        record.note(steering)
+        isChanged = true
+    }
+}

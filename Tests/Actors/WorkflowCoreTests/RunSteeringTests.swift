@@ -1,0 +1,96 @@
+import Testing
+import TimeAndChance
+import WorkflowCore
+
+@Suite("What a run says to commands, strikes and children")
+struct RunSteeringTests {
+    private static let now = RunCoreTests.start
+    private static let failure = FailureRecord(type: "Oops", message: "")
+
+    struct Row: Sendable, CustomTestStringConvertible {
+        var testDescription: String
+        /// To pause, resume, cancel, cancel with undoing, rewind and restart.
+        var verdicts: String
+        var prepare: @Sendable (inout RunCore) throws -> Void
+    }
+
+    /// Completes a step that says how it is undone.
+    private static func pay(_ run: inout RunCore) throws {
+        let (node, _) = try run.history.visit(.name("pay"), kind: .step, in: .root)
+        _ = run.note(.step(.completed(value: []), attempts: 1, failures: [], startedAt: 1), at: node, now)
+        let (undo, _) = try run.history.visit(.iteration(0), kind: .rollback, in: node)
+        _ = run.note(
+            .rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0), at: undo, now)
+    }
+
+    static let rows = [
+        Row(testDescription: "begun", verdicts: "do - do do do do") { _ in },
+        Row(testDescription: "has paid", verdicts: "do - do undo do do", prepare: pay),
+        Row(testDescription: "paused", verdicts: "- do do undo do do") { run in
+            try pay(&run)
+            run.pause("", at: now)
+        },
+        Row(testDescription: "stalled", verdicts: "- - do never do do") { run in
+            try pay(&run)
+            run.stall("", isQuarantined: false, at: now)
+        },
+        Row(testDescription: "is undone", verdicts: "do - - - do do") { $0.unwind(because: failure) },
+        Row(testDescription: "paused while it is undone", verdicts: "- do do - do do") { run in
+            run.unwind(because: failure)
+            run.pause("", at: now)
+        },
+        Row(testDescription: "completed", verdicts: "- - - - do do") { $0.complete(with: nil, at: now) },
+        Row(testDescription: "in its only attempt", verdicts: "later - do do later later") { run in
+            _ = run.beginAttempt(try RunCoreTests.open(&run, .never).ticket, at: now)
+        },
+        Row(testDescription: "went back too often", verdicts: "do - do do never do") { run in
+            for number in 0..<RunLife.rewindsMax {
+                let (node, _) = try run.history.visit(.name("\(number)"), kind: .checkpoint, in: .root)
+                _ = run.note(.checkpoint, at: node, now)
+                run.noteRewind()
+            }
+        },
+    ]
+
+    @Test(arguments: rows) func verdicts(row: Row) throws {
+        var run = RunCoreTests.run()
+        try row.prepare(&run)
+        var said: [String] = []
+        let commands: [RunCore.Command] = [
+            .pause, .resume, .cancel(undoing: false), .cancel(undoing: true), .rewind, .restart,
+        ]
+        for command in commands {
+            switch run.verdict(on: command) {
+            case .perform: said.append("do")
+            case .undoFirst: said.append("undo")
+            case .nothingToDo: said.append("-")
+            case .notNow: said.append("later")
+            case .impossible: said.append("never")
+            }
+        }
+        #expect(said.joined(separator: " ") == row.verdicts)
+    }
+
+    @Test(
+        "I21: three strikes within an hour are too many",
+        arguments: [([0, 1], false), ([0, 1, 3_600], true), ([0, 1, 3_601, 3_602], false)] as [([Int], Bool)])
+    func strikes(seconds: [Int], areTooMany: Bool) {
+        var run = RunCoreTests.run()
+        var last = false
+        for second in seconds { last = run.strike("trap", at: Self.now + .seconds(second)) }
+        #expect(last == areTooMany)
+        run.unpark()
+        let left = run.record.strikes
+        #expect(left.isEmpty)
+    }
+
+    @Test func childrenAreKeptOnceAndUpToALimit() {
+        var run = RunCoreTests.run()
+        var taken: [Bool] = []
+        for number in [0] + Array(0...RunCore.childrenMax) { taken.append(run.adopt(child: "\(number)")) }
+        #expect(taken.firstIndex(of: false) == RunCore.childrenMax + 1)
+        run.forget(child: "0")
+        let (first, second) = (run.takeChildren(), run.takeChildren())
+        #expect(first == (1..<RunCore.childrenMax).map { "\($0)" } && second.isEmpty)
+    }
+}
