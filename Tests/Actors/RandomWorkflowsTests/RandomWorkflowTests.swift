@@ -10,7 +10,7 @@ struct RandomWorkflowTests {
         ProcessInfo.processInfo.environment[name].flatMap { UInt64($0) }
     }
 
-    @Test("W1 W2 W5: results, effects and turns are those of a model without histories")
+    @Test("W1 W2 W5: results, effects, turns and histories are those of a model")
     func programs() {
         let first = Self.number("APUS_PROGRAMS_FROM") ?? 0
         var failures = 0
@@ -48,5 +48,21 @@ struct RandomWorkflowTests {
             return false
         }
         #expect(isFound, "nobody misses \(name)")
+    }
+
+    @Test("A failing seed shrinks to a program that a person can read")
+    func shrinking() throws {
+        for seed in 0..<3_000 as Range<UInt64> {
+            var run = ProgramRun(seed: seed)
+            run.broken = .recordedSteps
+            guard "\(run)".split(separator: "\n").count > 15 else { continue }
+            do { try run.check() } catch {
+                let smallest = run.shrunk(error).run
+                #expect("\(smallest)".split(separator: "\n").count <= 6, "\(smallest)")
+                #expect(throws: ProgramRun.Difference.self) { try smallest.check() }
+                return
+            }
+        }
+        Issue.record("no long program fails")
     }
 }

@@ -1,4 +1,4 @@
-/// What a program must come to, found out from its text alone: a small model that knows nothing of histories,
+/// What a program must come to, found out from its text alone: a small model that knows nothing of
 /// records or replays.
 ///
 /// What is cut off in the middle, because a race or a join is over, may have happened or not. So the model
@@ -18,6 +18,19 @@ package struct Expectation {
     package private(set) var sends: Count = 0...0
     /// Messages that are taken out of their queue.
     package private(set) var takes: Count = 0...0
+
+    /// What the history must say of an operation without scopes.
+    package struct Entry {
+        var place: String
+        var kind: String
+        var status: String
+        /// Otherwise it may be missing, or not have ended.
+        var isCertain: Bool
+    }
+    /// In the order of the program's text.
+    package private(set) var entries: [Entry] = []
+    /// The places of steps that say how they are undone, and of runs of other actors.
+    package private(set) var undoable: Set<String> = [], children: Set<String> = []
 
     private struct Due {
         var place: String
@@ -40,7 +53,14 @@ package struct Expectation {
     ) -> Int? {
         var sum = 0
         for (index, operation) in operations.enumerated() {
+            if operation == .child {
+                let begin = "\(place)/begin-\(operation.name(index))"
+                entries.append(Entry(place: begin, kind: "call", status: "completed", isCertain: isCertain))
+            }
             let place = "\(place)/\(operation.name(index))"
+            if let (kind, status) = Self.entry(of: operation) {
+                entries.append(Entry(place: place, kind: kind, status: status, isCertain: isCertain))
+            }
             guard let value = perform(operation, at: place, isCertain: isCertain, from: branch) else {
                 return nil
             }
@@ -57,9 +77,13 @@ package struct Expectation {
         case .step(_, let isUndone, let commits):
             Self.count(&effects[place, default: 0...0], isCertain)
             if commits { Self.count(&turns, isCertain) }
-            if isUndone { due.append(Due(place: place, isCertain: isCertain)) }
+            guard isUndone else { break }
+            due.append(Due(place: place, isCertain: isCertain))
+            undoable.insert(place)
         case .turn: Self.count(&turns, isCertain)
-        case .child: Self.count(&effects[place, default: 0...0], isCertain)
+        case .child:
+            Self.count(&effects[place, default: 0...0], isCertain)
+            children.insert(place)
         case .call: Self.count(&calls, isCertain)
         case .send: Self.count(&sends, isCertain)
         case .next: Self.count(&takes, isCertain)
@@ -102,6 +126,21 @@ package struct Expectation {
             return Self.caught
         }
         return value(at: place)
+    }
+
+    private static func entry(of operation: Operation) -> (kind: String, status: String)? {
+        switch operation {
+        case .step(let failures, _, _): ("step", failures == nil ? "failed" : "completed")
+        case .turn(let throwing): ("turn", throwing ? "failed" : "completed")
+        case .sleep: ("sleep", "completed")
+        case .next: ("next", "completed")
+        case .expire: ("next", "timedOut")
+        case .call, .child: ("call", "completed")
+        case .send: ("send", "completed")
+        case .version: ("version", "completed")
+        case .checkpoint: ("checkpoint", "completed")
+        case .loop, .join, .race, .attempt: nil
+        }
     }
 
     /// What an `attempt` returns that has failed.

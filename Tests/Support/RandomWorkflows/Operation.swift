@@ -63,6 +63,8 @@ package indirect enum Operation: Hashable, Sendable {
         }
     }
 
+    var hasCheckpoints: Bool { self == .checkpoint || scopes.joined().contains { $0.hasCheckpoints } }
+
     /// How many messages it takes, at the most.
     var takes: Int {
         switch self {

@@ -1,12 +1,6 @@
 import ActorHost
 import Apus
-import ClientProtocol
-import Foundation
-import Identifiers
-import Logging
-import Synchronization
 import TimeAndChance
-import WorkflowTrials
 
 /// A random program, and what happens to the node and the run meanwhile.
 package struct ProgramRun: Hashable, Sendable {
@@ -14,8 +8,8 @@ package struct ProgramRun: Hashable, Sendable {
         /// The run stands still, and then goes on.
         case pause
         case cancel(undoing: Bool)
-        /// The run goes back to its first operation of all.
-        case rewind
+        /// The run goes back to one of the operations that the model knows, or to the outermost scope of it.
+        case rewind(pick: Int, toScope: Bool)
         case stop
     }
 
@@ -46,7 +40,9 @@ package struct ProgramRun: Hashable, Sendable {
             }
         }
         let others: [Command] = [
-            .pause, .pause, .stop, .stop, .rewind, .cancel(undoing: true), .cancel(undoing: false),
+            .pause, .pause, .stop, .stop,
+            .rewind(pick: Int.random(in: 0..<8, using: &random), toScope: Bool.random(using: &random)),
+            .cancel(undoing: true), .cancel(undoing: false),
         ]
         for _ in 0..<Int.random(in: 0...2, using: &random) {
             commands[Int.random(in: 1..<12, using: &random)] = others.randomElement(using: &random)
@@ -84,203 +80,6 @@ package struct ProgramRun: Hashable, Sendable {
         }
         let found = try node.outcome()
         node.end()
-        try compare(found, world, given)
+        try Comparison(run: self, found, world, given).check()
     }
-
-    private func compare(_ found: RandomNode.Outcome, _ world: OutsideWorld, _ given: [Command]) throws {
-        func expect(_ isRight: Bool, _ text: @autoclosure () -> String) throws {
-            if !isRight { throw Difference(description: text()) }
-        }
-        let expected = Expectation(program)
-        let isCancelled = found.status == "cancelled"
-        if isCancelled {
-            try expect(
-                given.contains { if case .cancel = $0 { true } else { false } }, "nobody has cancelled it")
-        } else if let result = expected.result {
-            try expect(
-                found.status == "completed", "it is \(found.status), and should have completed: \(found.why)")
-            try expect(found.result == result, "it returns \(found.result), and not \(result)")
-        } else {
-            try expect(
-                found.status == "failed", "it is \(found.status), and should have failed: \(found.why)")
-        }
-        // What goes back, or is cut off, does more or less of it.
-        guard !isCancelled, !given.contains(.rewind) else { return }
-        let turns = expected.turns
-        try expect(turns ~= found.turns, "there were \(found.turns) turns, and not \(turns)")
-        try expect(
-            expected.calls ~= found.calls, "there were \(found.calls) calls, and not \(expected.calls)")
-        try expect(
-            expected.sends ~= found.gifts, "\(found.gifts) messages were sent, and not \(expected.sends)")
-        if expected.result != nil {
-            let taken = program.reduce(0) { $0 + $1.takes } - found.numbers
-            try expect(
-                expected.takes ~= taken, "\(taken) messages were taken, and not \(expected.takes)")
-        }
-        // The effect of a record that was lost with its process happens again.
-        let again = crashes.count + given.filter { $0 == .pause || $0 == .stop }.count
-        let successes = world.successes
-        for place in Set(expected.effects.keys).union(successes.keys) {
-            let (count, right) = (successes[place, default: 0], expected.effects[place] ?? 0...0)
-            try expect(
-                right.lowerBound...right.upperBound + (right.upperBound > 0 ? again : 0) ~= count,
-                "\(place) has succeeded \(count) times, and not \(right)")
-        }
-        let undone = Dictionary(world.undone.map { ($0, 1) }, uniquingKeysWith: +)
-        for place in Set(expected.undone.keys).union(undone.keys) {
-            let (count, right) = (undone[place, default: 0], expected.undone[place] ?? 0...0)
-            try expect(
-                right.lowerBound...right.upperBound + (right.upperBound > 0 ? again : 0) ~= count,
-                "\(place) was undone \(count) times, and not \(right)")
-        }
-        guard !program.contains(where: \.hasBranches) else { return }
-        var seen: Set<String> = []
-        let order = world.undone.filter { seen.insert($0).inserted }
-        try expect(order == expected.order, "undone was \(order), and not \(expected.order)")
-    }
-}
-
-/// A node without threads, whose processes end and begin.
-private struct RandomNode {
-    struct Outcome {
-        var status = ""
-        var why = ""
-        var result = 0
-        var turns = 0
-        var calls = 0
-        var gifts = 0
-        var numbers = 0
-    }
-
-    private let run: ProgramRun
-    private let kinds: [any ActorKindDefinition]
-    private let clock = ManualClock()
-    private var store: MemoryStore
-    private var host: ActorHost
-    private var crashesLeft: ArraySlice<Int>
-    private var life: UInt64 = 0
-    /// Requests without an answer, which are asked again.
-    private var open: [UInt64: ActorRequest] = [:]
-    private var asked: UInt64 = 0
-
-    private final class Answers: Sendable {
-        let all = Mutex<[UInt64: Result<ActorReply, ActorError>]>([:])
-    }
-    private var answers = Answers()
-
-    init(_ run: ProgramRun, _ world: OutsideWorld) throws {
-        self.run = run
-        kinds = try RegistryReader.kinds(of: RandomPrograms(run.program, world))
-        crashesLeft = run.crashes[...]
-        store = MemoryStore(crashAfter: crashesLeft.popFirst())
-        host = Self.host(kinds, store, clock, run, life)
-    }
-
-    private static func host(
-        _ kinds: [any ActorKindDefinition], _ store: MemoryStore, _ clock: ManualClock, _ run: ProgramRun,
-        _ life: UInt64
-    ) -> ActorHost {
-        var settings = HostSettings(shards: 1, idleOverride: run.hibernates ? .zero : nil)
-        settings.steppedSeed = run.seed &* 31 &+ life
-        settings.rules.subtract(run.broken)
-        var logger = Logger(label: "random")
-        logger.logLevel = .critical
-        return ActorHost(kinds: kinds, store: store, clock: clock, settings: settings, logger: logger) { _ in
-        }
-    }
-
-    mutating func ask(_ kind: String, _ key: String, _ operation: ActorRequest.Operation) {
-        guard let kind = try? ActorKind(kind), let key = try? ActorKey([key]) else { return }
-        asked += 1
-        open[asked] = ActorRequest(
-            target: ActorAddress(kind: kind, key: key), operation: operation, identity: .key("\(asked)"))
-        submit(asked)
-    }
-
-    private func submit(_ number: UInt64) {
-        guard let request = open[number] else { return }
-        let answers = answers
-        host.submit(request) { result in answers.all.withLock { $0[number] = result } }
-    }
-
-    /// Does all that there is to do now.
-    mutating func work() {
-        while host.step() {}
-        for number in answers.all.withLock({ $0.keys }) { open[number] = nil }
-    }
-
-    /// - Returns: false if nothing will happen by itself any more.
-    func passTime() -> Bool {
-        guard let next = host.nextDeadline() else { return false }
-        clock.advance(to: next)
-        return true
-    }
-
-    var hasCrashed: Bool { store.isCrashed }
-
-    /// Begins the next process on what the last one has kept.
-    mutating func restart() throws {
-        // What it still says reaches nobody.
-        answers = Answers()
-        host.dissolve()
-        life += 1
-        store = store.reopened(crashAfter: crashesLeft.popFirst())
-        host = Self.host(kinds, store, clock, run, life)
-        for number in open.keys.sorted() { submit(number) }
-    }
-
-    mutating func perform(_ command: ProgramRun.Command) throws {
-        func steer(_ command: Steering.Command) { ask("scripted", "a", .steer(Steering(command, by: "ada"))) }
-        switch command {
-        case .pause:
-            steer(.pause(reason: ""))
-            work()
-            steer(.resume)
-        case .cancel(let undoing): steer(.cancel(undoing: undoing))
-        case .rewind:
-            guard let first = run.program.first else { return }
-            steer(.rewind(step: first.name(0)))
-        case .stop:
-            host.beginStop()
-            work()
-            guard !store.isCrashed else { return }
-            store.crash()
-        }
-    }
-
-    /// The run as it is stored; nil if it has ended.
-    mutating func saved() -> String? {
-        ask("scripted", "a", .savedRun)
-        work()
-        guard case .success(.document(let run))? = answers.all.withLock({ $0[asked] }),
-            let hasEnded = try? SavedRun(line: run.text).hasEnded, !hasEnded
-        else { return nil }
-        return run.text
-    }
-
-    mutating func outcome() throws -> Outcome {
-        var outcome = Outcome()
-        for (kind, key) in [("scripted", "a"), ("peer", "p")] {
-            ask(kind, key, .describe)
-            work()
-            guard case .success(.document(let document))? = answers.all.withLock({ $0[asked] }) else {
-                continue
-            }
-            let json = try JSONSerialization.jsonObject(with: Data(document.bytes)) as? [String: Any] ?? [:]
-            let (state, run) = (json["state"] as? [String: Any] ?? [:], json["run"] as? [String: Any] ?? [:])
-            if kind == "peer" {
-                outcome.calls = state["calls"] as? Int ?? 0
-                outcome.gifts = (json["queues"] as? [String: Any])?["gifts"] as? Int ?? 0
-            } else {
-                outcome.status = run["status"] as? String ?? "not there"
-                outcome.why = run["explanation"] as? String ?? ""
-                outcome.result = state["result"] as? Int ?? 0
-                outcome.turns = state["turns"] as? Int ?? 0
-                outcome.numbers = (json["queues"] as? [String: Any])?["numbers"] as? Int ?? 0
-            }
-        }
-        return outcome
-    }
-
-    func end() { host.dissolve() }
 }

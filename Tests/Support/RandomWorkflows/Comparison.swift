@@ -1,0 +1,149 @@
+/// Holds what a run has come to against what the model says of its program.
+struct Comparison {
+    private let run: ProgramRun
+    private let found: RandomNode.Outcome
+    private let expected: Expectation
+    private let successes: [String: Int]
+    private let undone: [String]
+    /// How often an effect may have been cut off, or lost with its record.
+    private let again: Int
+    private let rewinds: [RandomNode.Steered]
+    /// The cancellation that has ended the run for good.
+    private let cancel: RandomNode.Steered?
+
+    init(run: ProgramRun, _ found: RandomNode.Outcome, _ world: OutsideWorld, _ given: [ProgramRun.Command]) {
+        (self.run, self.found, expected) = (run, found, Expectation(run.program))
+        (successes, undone) = (world.successes, world.undone)
+        again = run.crashes.count + given.count { $0 == .pause || $0 == .stop }
+        rewinds = found.steerings.filter { !$0.place.isEmpty }
+        cancel = found.steerings.last.flatMap { $0.place.isEmpty ? $0 : nil }
+    }
+
+    /// - Throws: a `ProgramRun.Difference`.
+    func check() throws {
+        try checkEnd()
+        try checkHistory()
+        try checkCounts()
+        if let cancel {
+            try check(cancel: cancel)
+        } else if let rewind = rewinds.last {
+            try check(rewind: rewind)
+        } else {
+            try checkUndoing()
+        }
+    }
+
+    private func expect(_ isRight: Bool, _ text: @autoclosure () -> String) throws {
+        if !isRight { throw ProgramRun.Difference(description: text()) }
+    }
+
+    private func checkEnd() throws {
+        let status = cancel != nil ? "cancelled" : expected.result != nil ? "completed" : "failed"
+        try expect(found.status == status, "it is \(found.status), and not \(status): \(found.why)")
+        guard cancel == nil, let result = expected.result else { return }
+        try expect(found.result == result, "it returns \(found.result), and not \(result)")
+    }
+
+    /// The history has the operations of the program, as they end there, and no others.
+    private func checkHistory() throws {
+        let others = ["loop", "join", "race", "attempt", "rollback", "completion"]
+        let recorded = found.history.filter {
+            !others.contains($0.kind) && $0.path != "end" && !$0.path.hasSuffix("for-ever")
+        }
+        var missing = Dictionary(uniqueKeysWithValues: expected.entries.map { ($0.place, $0) })
+        for entry in recorded {
+            guard let right = missing.removeValue(forKey: entry.place) else {
+                throw ProgramRun.Difference(
+                    description: "the history has \(entry.path), which is not reached")
+            }
+            let hasEnded = ["completed", "failed", "timedOut"].contains(entry.status)
+            let mayBeOpen = cancel != nil || !right.isCertain
+            try expect(
+                entry.kind == right.kind && (entry.status == right.status || mayBeOpen && !hasEnded),
+                "\(entry.path) is a \(entry.status) \(entry.kind), and not a \(right.status) \(right.kind)")
+        }
+        let lost = missing.values.filter(\.isCertain).map(\.place).sorted()
+        try expect(cancel != nil || lost.isEmpty, "the history lacks \(lost)")
+        guard !run.program.contains(where: \.hasBranches) else { return }
+        let order = recorded.sorted { $0.sequence < $1.sequence }.map(\.place)
+        try expect(expected.entries.map(\.place).starts(with: order), "the history is in the order \(order)")
+    }
+
+    private func checkCounts() throws {
+        // A cancelled run does less, and each rewind may do all of it once more.
+        func check(_ count: Int, _ once: Expectation.Count, more: Int = 0, _ what: String) throws {
+            let most = once.upperBound * (1 + rewinds.count) + (once.upperBound > 0 ? more : 0)
+            let right = (cancel == nil ? once.lowerBound : 0)...most
+            try expect(right ~= count, "\(what): \(count), and not \(right)")
+        }
+        try check(found.turns, expected.turns, "turns")
+        try check(found.calls, expected.calls, "calls")
+        try check(found.gifts, expected.sends, "messages sent")
+        if expected.result != nil, cancel == nil {
+            let taken = run.program.reduce(0) { $0 + $1.takes } - found.numbers
+            try expect(expected.takes ~= taken, "\(taken) messages were taken, and not \(expected.takes)")
+        }
+        for place in Set(expected.effects.keys).union(successes.keys) {
+            let once = expected.effects[place] ?? 0...0
+            try check(successes[place, default: 0], once, more: again, "successes of \(place)")
+        }
+    }
+
+    private func checkUndoing() throws {
+        let counts = Dictionary(undone.map { ($0, 1) }, uniquingKeysWith: +)
+        for place in Set(expected.undone.keys).union(counts.keys) {
+            let (count, right) = (counts[place, default: 0], expected.undone[place] ?? 0...0)
+            try expect(
+                right.lowerBound...right.upperBound + (right.upperBound > 0 ? again : 0) ~= count,
+                "\(place) was undone \(count) times, and not \(right)")
+        }
+        guard !run.program.contains(where: \.hasBranches) else { return }
+        var seen: Set<String> = []
+        let order = undone.filter { seen.insert($0).inserted }
+        try expect(order == expected.order, "undone was \(order), and not \(expected.order)")
+    }
+
+    /// No effect follows a cancellation, and its steps are undone if it says so, and only then.
+    private func check(cancel: RandomNode.Steered) throws {
+        for (place, count) in successes where !expected.children.contains(place) {
+            try expect(count == cancel.after[place], "\(place) has succeeded after the cancellation")
+        }
+        guard cancel.command == .cancel(undoing: true) else {
+            return try expect(undone.count == cancel.undoneAfter, "steps were undone after the cancellation")
+        }
+        guard !run.program.contains(where: \.hasCheckpoints) else { return }
+        for entry in found.history
+        where entry.status == "completed" && expected.undoable.contains(entry.place) {
+            try expect(undone.contains(entry.place), "\(entry.path) was not undone")
+        }
+    }
+
+    /// What stands before the first place of any rewind is not repeated, and what follows the last one is.
+    private func check(rewind: RandomNode.Steered) throws {
+        func position(_ place: String) -> Int {
+            expected.entries.firstIndex { ($0.place + "/").hasPrefix(place + "/") } ?? 0
+        }
+        let first = rewinds.map { position($0.place) }.min() ?? 0
+        let last = position(rewind.place)
+        for (index, entry) in expected.entries.enumerated() where entry.kind == "step" {
+            let count = successes[entry.place, default: 0]
+            if index < first {
+                try expect(count <= 1 + again, "\(entry.place) stands before the rewind, and was repeated")
+            } else if index >= last, entry.isCertain, entry.status == "completed",
+                !Self.areBeside(entry.place, rewind.place)
+            {
+                try expect(
+                    count > rewind.before[entry.place, default: 0], "\(entry.place) was not performed again")
+            }
+        }
+    }
+
+    /// Whether two places are in different branches of one join or race.
+    private static func areBeside(_ one: String, _ other: String) -> Bool {
+        let shared = Array(zip(one.split(separator: "/"), other.split(separator: "/")).prefix { $0 == $1 })
+        guard shared.count < other.split(separator: "/").count, let fork = shared.last?.0 else {
+            return false
+        }
+        return fork.hasPrefix("join") || fork.hasPrefix("race")
+    }
+}

@@ -1,0 +1,205 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Foundation
+import Identifiers
+import Logging
+import Synchronization
+import TimeAndChance
+import WorkflowTrials
+
+/// A node without threads, whose processes end and begin.
+struct RandomNode {
+    struct Outcome {
+        var status = ""
+        var why = ""
+        var result = 0
+        var turns = 0
+        var calls = 0
+        var gifts = 0
+        var numbers = 0
+        var history: [Entry] = []
+        /// The cancellations and rewinds that the run has taken, in their order.
+        var steerings: [Steered] = []
+    }
+
+    struct Entry: Decodable {
+        var sequence: Int
+        var path: String
+        var kind: String
+        var status: String
+
+        /// As the model names it.
+        var place: String { "/" + path.filter { $0 != "#" } }
+    }
+
+    struct Steered {
+        var command: ProgramRun.Command
+        /// Where a rewind went.
+        var place = ""
+        /// What had succeeded outside when the command was given, and when it was answered.
+        var before: [String: Int]
+        var after: [String: Int] = [:]
+        var undoneAfter = 0
+    }
+
+    private let run: ProgramRun
+    private let world: OutsideWorld
+    private let kinds: [any ActorKindDefinition]
+    private let clock = ManualClock()
+    private var store: MemoryStore
+    private var host: ActorHost
+    private var crashesLeft: ArraySlice<Int>
+    private var life: UInt64 = 0
+    /// Requests without an answer, which are asked again.
+    private var open: [UInt64: ActorRequest] = [:]
+    private var asked: UInt64 = 0
+    private var steerings: [UInt64: Steered] = [:]
+
+    private final class Answers: Sendable {
+        let all = Mutex<[UInt64: Result<ActorReply, ActorError>]>([:])
+    }
+    private var answers = Answers()
+
+    init(_ run: ProgramRun, _ world: OutsideWorld) throws {
+        (self.run, self.world) = (run, world)
+        kinds = try RegistryReader.kinds(of: RandomPrograms(run.program, world))
+        crashesLeft = run.crashes[...]
+        store = MemoryStore(crashAfter: crashesLeft.popFirst())
+        host = Self.host(kinds, store, clock, run, life)
+    }
+
+    private static func host(
+        _ kinds: [any ActorKindDefinition], _ store: MemoryStore, _ clock: ManualClock, _ run: ProgramRun,
+        _ life: UInt64
+    ) -> ActorHost {
+        var settings = HostSettings(shards: 1, idleOverride: run.hibernates ? .zero : nil)
+        settings.steppedSeed = run.seed &* 31 &+ life
+        settings.rules.subtract(run.broken)
+        var logger = Logger(label: "random")
+        logger.logLevel = .critical
+        return ActorHost(kinds: kinds, store: store, clock: clock, settings: settings, logger: logger) { _ in
+        }
+    }
+
+    mutating func ask(_ kind: String, _ key: String, _ operation: ActorRequest.Operation) {
+        guard let kind = try? ActorKind(kind), let key = try? ActorKey([key]) else { return }
+        asked += 1
+        open[asked] = ActorRequest(
+            target: ActorAddress(kind: kind, key: key), operation: operation, identity: .key("\(asked)"))
+        submit(asked)
+    }
+
+    private func submit(_ number: UInt64) {
+        guard let request = open[number] else { return }
+        let answers = answers
+        host.submit(request) { result in answers.all.withLock { $0[number] = result } }
+    }
+
+    /// Does all that there is to do now.
+    mutating func work() {
+        while host.step() {}
+        for number in open.keys {
+            guard let answer = answers.all.withLock({ $0[number] }) else { continue }
+            open[number] = nil
+            if case .success(.output(let output)) = answer, SteeringOutcome(output)?.changed == true {
+                steerings[number]?.after = world.successes
+                steerings[number]?.undoneAfter = world.undone.count
+            } else {
+                steerings[number] = nil
+            }
+        }
+    }
+
+    /// - Returns: false if nothing will happen by itself any more.
+    func passTime() -> Bool {
+        guard let next = host.nextDeadline() else { return false }
+        clock.advance(to: next)
+        return true
+    }
+
+    var hasCrashed: Bool { store.isCrashed }
+
+    /// Begins the next process on what the last one has kept.
+    mutating func restart() throws {
+        // What it still says reaches nobody.
+        answers = Answers()
+        host.dissolve()
+        life += 1
+        store = store.reopened(crashAfter: crashesLeft.popFirst())
+        host = Self.host(kinds, store, clock, run, life)
+        for number in open.keys.sorted() { submit(number) }
+    }
+
+    mutating func perform(_ command: ProgramRun.Command) throws {
+        func steer(_ command: Steering.Command) { ask("scripted", "a", .steer(Steering(command, by: "ada"))) }
+        switch command {
+        case .pause:
+            steer(.pause(reason: ""))
+            work()
+            steer(.resume)
+        case .cancel(let undoing):
+            steer(.cancel(undoing: undoing))
+            steerings[asked] = Steered(command: command, before: world.successes)
+        case .rewind(let pick, let toScope):
+            let entries = Expectation(run.program).entries
+            guard !entries.isEmpty else { return }
+            var names = entries[pick % entries.count].place.split(separator: "/").map(String.init)
+            if toScope { names = [names[0]] }
+            let path = names.indices.map {
+                $0 > 0 && names[$0 - 1].hasPrefix("loop") ? "#" + names[$0] : names[$0]
+            }
+            steer(.rewind(step: path.joined(separator: "/")))
+            steerings[asked] = Steered(
+                command: command, place: "/" + names.joined(separator: "/"), before: world.successes)
+        case .stop:
+            host.beginStop()
+            work()
+            guard !store.isCrashed else { return }
+            store.crash()
+        }
+    }
+
+    /// The run as it is stored; nil if it has ended.
+    mutating func saved() -> String? {
+        ask("scripted", "a", .savedRun)
+        work()
+        guard case .success(.document(let run))? = answers.all.withLock({ $0[asked] }),
+            let hasEnded = try? SavedRun(line: run.text).hasEnded, !hasEnded
+        else { return nil }
+        return run.text
+    }
+
+    mutating func outcome() throws -> Outcome {
+        var outcome = Outcome()
+        for (kind, key) in [("scripted", "a"), ("peer", "p")] {
+            ask(kind, key, .describe)
+            work()
+            guard case .success(.document(let document))? = answers.all.withLock({ $0[asked] }) else {
+                continue
+            }
+            let json = try JSONSerialization.jsonObject(with: Data(document.bytes)) as? [String: Any] ?? [:]
+            let (state, run) = (json["state"] as? [String: Any] ?? [:], json["run"] as? [String: Any] ?? [:])
+            if kind == "peer" {
+                outcome.calls = state["calls"] as? Int ?? 0
+                outcome.gifts = (json["queues"] as? [String: Any])?["gifts"] as? Int ?? 0
+            } else {
+                outcome.status = run["status"] as? String ?? "not there"
+                outcome.why = run["explanation"] as? String ?? ""
+                outcome.result = state["result"] as? Int ?? 0
+                outcome.turns = state["turns"] as? Int ?? 0
+                outcome.numbers = (json["queues"] as? [String: Any])?["numbers"] as? Int ?? 0
+            }
+        }
+        ask("scripted", "a", .history)
+        work()
+        if case .success(.document(let document))? = answers.all.withLock({ $0[asked] }) {
+            struct History: Decodable { var entries: [Entry] }
+            outcome.history = try JSONDecoder().decode(History.self, from: Data(document.bytes)).entries
+        }
+        outcome.steerings = steerings.sorted { $0.key < $1.key }.map(\.value)
+        return outcome
+    }
+
+    func end() { host.dissolve() }
+}
