@@ -39,7 +39,7 @@ run: deps ## Start a node, kill it in the middle of its work, and watch nothing 
 	@.build/release/demo
 
 test: deps lint ## Check the style, build, and run all tests
-	@./Scripts/install-missing python3
+	@./Scripts/install-missing curl python3
 	python3 -B -m doctest Benchmarks/compare.py
 	swift build --build-tests
 	./Scripts/count-instructions

@@ -117,6 +117,7 @@ let package = Package(
         .executable(name: "apus-load", targets: ["apus-load"]),
         .executable(name: "demo", targets: ["Demo"]),
         .executable(name: "announced", targets: ["Announced"]),
+        .executable(name: "steered-shop", targets: ["SteeredShop"]),
         .executable(name: "outside-world", targets: ["OutsideWorld"]),
         // For Benchmarks/, a package of its own; not an interface for anybody else.
         .library(
@@ -216,7 +217,7 @@ let package = Package(
             [
                 "SQLValues", "DeclaredTypes", "WorkflowCore", "ScheduleCore", "AccessCore", "ClientProtocol",
             ]),
-        client("ApusClient", ["Apus", "ClientProtocol", "ClientRouting", logging] + nio),
+        client("ApusClient", ["Apus", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),
         host(
             "ApusHTTP", in: "API",
             ["Apus", "HTTPCalls", "TLSChannel", "TLSStream", "COpenSSL", deque] + nio),
@@ -259,6 +260,9 @@ let package = Package(
             path: "Examples/AnnouncedPrograms"),
         .executableTarget(
             name: "Announced", dependencies: ["AnnouncedPrograms", "ApusNode"], path: "Examples/Announced"),
+        .executableTarget(
+            name: "SteeredShop", dependencies: ["Apus", "ApusHTTP", "ApusNode"],
+            path: "Examples/SteeredShop"),
         .target(
             name: "OutsideWorldServer", dependencies: ["Identifiers"] + nio,
             path: "Examples/OutsideWorldServer", swiftSettings: house),
@@ -385,7 +389,7 @@ let package = Package(
             [
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
-                "MeshProtocol", "PlacementCore", "WorkflowCore", logging,
+                "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", logging, arguments,
             ] + nio),
         tests("ReadmeTests", in: "API", ["Apus", "ApusHTTP", "ApusNode", "ApusClient", "ApusTesting"]),
 
@@ -411,7 +415,7 @@ let package = Package(
                 "Announced", "OutsideWorld", "ApusCommand", "RogueNode", "RogueActors", "ReleasedProgram",
                 "FaultProxy", "Linearizability", "ClusterMembership", "MeshTransport", "MeshProtocol",
                 "PartitionStore", "PlacementCore", "ApusClient", "ClientProtocol", "LoadVerifier",
-                "OperatorCommands", "TestAids",
+                "OperatorCommands", "TestAids", "SteeredShop",
             ] + nio),
 
         // Tests of the tests, and of the house

@@ -168,6 +168,15 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
             public var message: String
         }
 
+        /// A command that somebody gave.
+        public struct Command: Decodable, Sendable {
+            /// When, as RFC 3339.
+            public var at: String
+            public var command: String
+            public var by: String?
+            public var outcome: String
+        }
+
         /// One of the states of W80, such as `running`, `waiting` or `completed`.
         public var status: String
         /// Since when, as RFC 3339.
@@ -176,6 +185,10 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
         /// Why it is stalled, or parked.
         public var reason: String?
         public var failure: Failure?
+        /// One sentence on why the run stands where it does; nil from a node of an earlier release.
+        public var explanation: String?
+        /// The last commands that people gave, oldest first; nil if there were none.
+        public var steering: [Command]?
     }
 
     public var state: State

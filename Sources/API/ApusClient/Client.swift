@@ -73,7 +73,7 @@ public struct KindReference<Definition: DurableActor>: Sendable {
         ActorReference(kind, ActorKey(unchecked: key), connection)
     }
 
-    private var kind: Result<ActorKind, ActorError> {
+    var kind: Result<ActorKind, ActorError> {
         name.flatMap { name in
             do { return .success(try ActorKind(name)) } catch { return .failure(.badRequest("\(error)")) }
         }

@@ -152,7 +152,7 @@ enum ActorDescription {
 
     static func history(
         of address: ActorAddress, _ id: ActorID, _ life: RunLife, _ entries: [HistoryEntry],
-        in store: StoreIdentity
+        _ steering: [SteeringRecord], in store: StoreIdentity
     ) -> Payload {
         let run = LiveActor.runName(store, address, id, life)
         let cancelled = cancelledBranches(entries)
@@ -168,6 +168,7 @@ enum ActorDescription {
                     }
                 }
             }
+            if !steering.isEmpty { json.member("steering") { write(steering, &$0) } }
         }
         return Payload(json.bytes)
     }
@@ -351,15 +352,5 @@ extension StoredActor {
             return nil
         }
         return time
-    }
-}
-
-extension JSONText {
-    /// The members that name an actor.
-    mutating func address(_ address: ActorAddress) {
-        member("kind") { $0.string(address.kind.name) }
-        member("key") { json in
-            json.array { json in for part in address.key.parts { json.element { $0.string(part) } } }
-        }
     }
 }

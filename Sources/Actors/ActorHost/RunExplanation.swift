@@ -19,13 +19,15 @@ enum RunExplanation {
                 ? "The run's code goes on." : "The run has been at \(run.detail) since \(since)."
         case .sleeping: return "The run has slept since \(since), until \(time(next))."
         case .retrying:
-            return
-                "The run waits for \(run.detail), at \(time(next)); its history says why the last one failed."
+            return "The run has waited since \(since) for \(run.detail), which begins at \(time(next)); its "
+                + "history says why the last one failed."
         case .waiting:
             var text = "The run has waited for \(run.detail) since \(since)"
             if let next { text += ", until \(time(next)) at the latest" }
             return text + (run.detail.hasPrefix("a message") ? "; whoever sends one lets it go on." : ".")
-        case .rollingBack: return "The run has failed, and what it did is being undone since \(since)."
+        case .rollingBack:
+            let cause = run.failure?.isCancellation == true ? "was cancelled" : "has failed"
+            return "The run \(cause), and what it did is being undone since \(since)."
         case .paused:
             return "The run has stood still since \(since), until somebody resumes it: \(run.detail)"
         case .stalled:
@@ -34,8 +36,8 @@ enum RunExplanation {
         case .completed: return "The run has completed at \(since)."
         case .cancelled: return "The run was cancelled at \(since)."
         case .failed:
-            return "The run has failed at \(since). `recover` lets it try again where it stopped, `rewind` "
-                + "from an earlier step."
+            return "The run has failed at \(since). `recover` lets it try again unless its steps were "
+                + "undone; `rewind` and `restart` go further back."
         case .destroyed: return "The actor is gone."
         }
     }

@@ -74,11 +74,27 @@ extension HTTPConnectionHandler {
             ) { (body) throws(ActorError) in try await cluster.perform(operation, body) }
         case .success(.access), .success(.backup), .success(.audit): operate(exchange)
         case .success(.list(let kind, let after, let limit, let filter)):
-            fetch(needing: gateway.access.scope(forListing: kind), of: kind) { service throws(ActorError) in
-                let looksAt = filter.statuses.isEmpty ? limit : ActorFilter.lookedAtMax
-                let page = try await service.list(kind: kind, after: after, limit: looksAt)
-                return filter == ActorFilter() ? page : try filter.pick(from: page, limit: limit)
+            fetch(needing: gateway.access.scope(forListing: kind), of: kind) {
+                [gateway] (_) throws(ActorError) in
+                try await gateway.list(kind: kind, after: after, limit: limit, filter)
             }
+        case .success(.steerMany): steerMany(exchange)
+        }
+    }
+
+    private func steerMany(_ exchange: HTTPExchange) {
+        guard case .success(.steerMany(let name, let kind, let after, let limit, var filter)) = exchange.route
+        else { return }
+        let (steering, identity): (Steering, RequestIdentity?)
+        do throws(ActorError) {
+            (steering, identity) = (try exchange.steering(name), try exchange.identity)
+        } catch { return answer(HTTPAnswer(error)) }
+        if filter.statuses.isEmpty { filter.statuses = Set(steering.usualStatuses) }
+        filter.fields = ["key"]
+        let (pass, from) = (exchange.pass, address)
+        fetch(needing: .operate, of: kind) { [gateway, filter] (_) throws(ActorError) in
+            let page = try await gateway.list(kind: kind, after: after, limit: limit, filter)
+            return try await gateway.give(steering, toAllOf: page, as: identity, showing: pass, from: from)
         }
     }
 

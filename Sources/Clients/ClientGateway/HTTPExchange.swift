@@ -132,15 +132,28 @@ final class HTTPExchange {
         } catch { throw .validation("the body is \(TypedText.explain(error, in: bytes))", field: field) }
     }
 
-    /// The request for the node, once the body is whole.
-    func actorRequest(_ address: ActorAddress, _ verb: HTTPRoute.Verb) throws(ActorError) -> ActorRequest {
-        var identity: RequestIdentity?
-        if let idempotencyKey {
+    /// What a repetition of the request is recognised by.
+    var identity: RequestIdentity? {
+        get throws(ActorError) {
+            guard let idempotencyKey else { return nil }
             guard 1...255 ~= idempotencyKey.utf8.count else {
                 throw .validation("the key must have 1 to 255 bytes", field: "Idempotency-Key")
             }
-            identity = .key(idempotencyKey)
+            return .key(idempotencyKey)
         }
+    }
+
+    /// The command of that name, with what the body says.
+    func steering(_ name: String) throws(ActorError) -> Steering {
+        guard let steering = try Steering(name: name, document: try payload(field: "body") ?? .null) else {
+            throw .badRequest("there is no command \(name)")
+        }
+        return steering
+    }
+
+    /// The request for the node, once the body is whole.
+    func actorRequest(_ address: ActorAddress, _ verb: HTTPRoute.Verb) throws(ActorError) -> ActorRequest {
+        var identity = try self.identity
         var timeLeftMillis: UInt64?
         if let timeLeft {
             guard let millis = UInt64(timeLeft) else {
@@ -162,10 +175,7 @@ final class HTTPExchange {
         case .destroy: operation = .destroy
         case .action(let name):
             operation = .init(calling: name, input: try payload(field: "input") ?? .null)
-        case .steer(let name):
-            guard let steering = try Steering(name: name, document: try payload(field: "body") ?? .null)
-            else { throw .badRequest("there is no command \(name)") }
-            operation = .steer(steering)
+        case .steer(let name): operation = .steer(try steering(name))
         case .database(let command):
             operation = .database(DatabaseRequest(command, try payload(field: "body") ?? .null))
         case .queue(let name): operation = try queueOperation(name)

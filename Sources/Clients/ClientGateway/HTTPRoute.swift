@@ -18,6 +18,8 @@ package enum HTTPRoute: Hashable {
     case metrics
     /// - Parameter statuses: only actors whose runs are at one of them; empty: all.
     case list(kind: String?, after: ActorAddress?, limit: Int, _ filter: ActorFilter = ActorFilter())
+    /// One of `Steering.names`, for the actors of one page of a list.
+    case steerMany(String, kind: String?, after: ActorAddress?, limit: Int, ActorFilter)
     case actor(ActorAddress, Verb)
     /// A path that ends with `/database`, which is a part of the key if there is such an actor.
     case databaseUnlessActor(ActorAddress, ActorAddress)
@@ -61,6 +63,8 @@ package enum HTTPRoute: Hashable {
         case ("metrics", 1): self = try Self.readOnly(.metrics, method)
         case ("connect", 1): self = try Self.readOnly(.connect, method)
         case ("api", 2): self = try Self.readOnly(.document("/" + segments.joined(separator: "/")), method)
+        case ("actors", 1) where method == "POST" && parts.count > 1:
+            self = try Self.steeringOfMany(query: parts[1])
         case ("actors", 1):
             self = try Self.readOnly(Self.listing(query: parts.count > 1 ? parts[1] : ""), method)
         case ("actors", 5...) where Self.asksForEvents(segments, method):
@@ -274,7 +278,7 @@ package enum HTTPRoute: Hashable {
     }
 
     /// `kind=`, `status=` and `fields=` (perhaps several times), `after=` (an address as it is in paths, its
-    /// `/` escaped once more), `limit=`. `+` is itself.
+    /// `/` escaped once more), `older=`, `limit=`. `+` is itself.
     private static func listing(query: Substring) throws(Refusal) -> HTTPRoute {
         var kind: String?
         var after: ActorAddress?
@@ -295,6 +299,11 @@ package enum HTTPRoute: Hashable {
                 do throws(ActorError) { filter.fields.formUnion(try ActorFilter.fields(value)) } catch {
                     throw Refusal(error: error)
                 }
+            case "older":
+                guard let seconds = ActorFilter.seconds(ofAge: value) else {
+                    throw Refusal(error: .validation("not an age such as 90s, 15m, 1h or 2d", field: "older"))
+                }
+                filter.olderSeconds = seconds
             case "after" where !value.isEmpty:
                 guard let address = ActorAddress(path: value) else {
                     throw Refusal(error: .validation("not an address: kind/key", field: "after"))
@@ -309,6 +318,26 @@ package enum HTTPRoute: Hashable {
             }
         }
         return .list(kind: kind, after: after, limit: limit, filter)
+    }
+
+    /// `command=`, and what picks the actors of a listing.
+    private static func steeringOfMany(query: Substring) throws(Refusal) -> HTTPRoute {
+        let pairs = query.split(separator: "&")
+        guard let command = pairs.last(where: { $0.hasPrefix("command=") }).map({ String($0.dropFirst(8)) })
+        else { throw notAllowed("POST", ["GET", "HEAD"]) }
+        guard Steering.names.contains(command) else {
+            let known = Steering.names.joined(separator: ", ")
+            throw Refusal(error: .validation("the commands are: \(known)", field: "command"))
+        }
+        // A misspelt filter must not let the command reach more actors.
+        let known = ["command", "kind", "status", "older", "after", "limit", "access_token"]
+        for name in pairs.map({ String($0.prefix { $0 != "=" }) }) where !known.contains(name) {
+            throw Refusal(error: .badRequest("a command for many has no parameter \"\(name.prefix(40))\""))
+        }
+        guard case .list(let kind, let after, let limit, let filter) = try listing(query: query),
+            kind != nil || !filter.statuses.isEmpty
+        else { throw Refusal(error: .badRequest("name the actors by kind= or status=")) }
+        return .steerMany(command, kind: kind, after: after, limit: limit, filter)
     }
 
     /// nil for a broken escape or bytes that are not UTF-8.

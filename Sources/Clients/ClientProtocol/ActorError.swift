@@ -31,6 +31,12 @@ extension ActorError {
         }
     }
 
+    /// Whether the same request may succeed in a moment: after a failover, a restart or a pause.
+    package var mayPass: Bool {
+        retryAfterSeconds != nil || group == "node" && code != Self.notMember.code
+            || (group, code) == ("cluster", "unavailable")
+    }
+
     /// The status of the error over HTTP (RFC 9110).
     public var httpStatus: Int {
         switch (group, code) {

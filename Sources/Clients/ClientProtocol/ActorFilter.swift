@@ -20,6 +20,18 @@ public struct ActorFilter: Hashable, Sendable {
         throw .validation("there is no status \"\(text.prefix(40))\"; known are: \(names)", field: "status")
     }
 
+    /// The statuses of runs that neither stand still nor have ended.
+    public static let going = ["pending", "running", "sleeping", "waiting", "retrying"]
+
+    /// The seconds of an age as people type it: `90s`, `15m`, `1h`, `2d`.
+    public static func seconds(ofAge text: String) -> UInt64? {
+        let units: [String: UInt64] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
+        guard let unit = units[text.suffix(1).lowercased()], let count = UInt32(text.dropLast()) else {
+            return nil
+        }
+        return UInt64(count) * unit
+    }
+
     /// The members of an actor's document besides its address.
     private static let fieldNames = [
         "createdAt", "awake", "state", "input", "run", "queues", "undelivered",
@@ -41,14 +53,25 @@ public struct ActorFilter: Hashable, Sendable {
     public var statuses: Set<String>
     /// What is told of each actor besides its address; empty: everything.
     public var fields: Set<String>
+    /// Only runs that have been at their status for so long.
+    public var olderSeconds: UInt64?
+
+    /// Whether some actors of a page may not fit.
+    public var leavesOut: Bool { !statuses.isEmpty || olderSeconds != nil }
 
     public init(statuses: Set<String> = [], fields: Set<String> = []) {
         (self.statuses, self.fields) = (statuses, fields)
     }
 
     /// The actors of a page that fit, as a page, whose member `next` says where the next one begins.
-    /// - Parameter limit: how many, at the most.
-    public func pick(from page: Payload, limit: Int) throws(ActorError) -> Payload {
+    /// - Parameters:
+    ///   - limit: how many, at the most.
+    ///   - now: microseconds since 1970.
+    public func pick(from page: Payload, limit: Int, now: UInt64) throws(ActorError) -> Payload {
+        // Times are written at one length, so their texts sort as they do.
+        let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
+            JSONText.text(ofTime: now - min(now / 1_000_000, $0) * 1_000_000) ?? ""
+        }
         let bytes = page.bytes
         guard let members = try? JSONSlice.members(of: bytes.span), let list = members["actors"],
             let places = try? JSONScanner.elements(bytes.span, in: list.place)
@@ -60,7 +83,8 @@ public struct ActorFilter: Hashable, Sendable {
             let actor = JSONSlice(place: place).payload(in: bytes.span)
             let facts = try Self.facts(of: actor)
             last = facts.address
-            if statuses.isEmpty || facts.status.map(statuses.contains) ?? false {
+            let isOldEnough = latest.map { latest in facts.since.map { $0 <= latest } ?? false } ?? true
+            if isOldEnough, statuses.isEmpty || facts.status.map(statuses.contains) ?? false {
                 found.append(try cut(actor))
             }
             if found.count == limit {
@@ -93,9 +117,20 @@ public struct ActorFilter: Hashable, Sendable {
         return Payload(json.bytes)
     }
 
+    /// The addresses of a page's actors.
+    public static func addresses(in page: Payload) throws(ActorError) -> [ActorAddress] {
+        let bytes = page.bytes
+        guard let list = try? JSONSlice.members(of: bytes.span)["actors"],
+            let places = try? JSONScanner.elements(bytes.span, in: list.place)
+        else { throw .internalError }
+        return try places.map { (place) throws(ActorError) in
+            try facts(of: JSONSlice(place: place).payload(in: bytes.span)).address
+        }
+    }
+
     private static func facts(
         of actor: Payload
-    ) throws(ActorError) -> (address: ActorAddress, status: String?) {
+    ) throws(ActorError) -> (address: ActorAddress, status: String?, since: String?) {
         let bytes = actor.bytes
         guard let members = try? JSONSlice.members(of: bytes.span),
             let kind = members["kind"]?.string(in: bytes.span).flatMap({ try? ActorKind($0) }),
@@ -103,8 +138,8 @@ public struct ActorFilter: Hashable, Sendable {
         else { throw .internalError }
         let address = ActorAddress(kind: kind, key: key)
         guard let run = members["run"]?.payload(in: bytes.span).bytes,
-            let status = (try? JSONSlice.members(of: run.span))?["status"]?.string(in: run.span)
-        else { return (address, nil) }
-        return (address, status)
+            let facts = try? JSONSlice.members(of: run.span)
+        else { return (address, nil, nil) }
+        return (address, facts["status"]?.string(in: run.span), facts["since"]?.string(in: run.span))
     }
 }

@@ -1,3 +1,5 @@
+import Identifiers
+
 /// Writes JSON (RFC 8259) piece by piece, with values that are JSON already passed through untouched.
 public struct JSONText: Sendable {
     public private(set) var bytes: [UInt8] = []
@@ -84,5 +86,15 @@ public struct JSONText: Sendable {
 
     private mutating func separate() {
         if needsComma { bytes.append(UInt8(ascii: ",")) }
+    }
+}
+
+extension JSONText {
+    /// The members that name an actor.
+    package mutating func address(_ address: ActorAddress) {
+        member("kind") { $0.string(address.kind.name) }
+        member("key") { json in
+            json.array { json in for part in address.key.parts { json.element { $0.string(part) } } }
+        }
     }
 }

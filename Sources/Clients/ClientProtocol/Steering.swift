@@ -57,6 +57,20 @@ extension Steering {
         }
     }
 
+    /// The statuses of the runs that it is given to, where a filter names none; empty: all.
+    public var usualStatuses: [String] {
+        switch command {
+        case .recover: ["failed", "stalled", "quarantined"]
+        case .release: ["parked", "quarantined"]
+        case .pause: ActorFilter.going
+        case .resume: ["paused"]
+        case .cancel: ActorFilter.going + ["paused", "stalled"]
+        case .rewind: ActorFilter.going + ["failed", "stalled", "paused"]
+        case .restart: ActorFilter.going + ["failed", "stalled", "paused", "cancelled"]
+        case .park, .unschedule, .readImage, .restore: []
+        }
+    }
+
     /// The names of the commands that have a path of their own.
     public static let names = [
         "cancel", "park", "pause", "recover", "release", "restart", "resume", "rewind",

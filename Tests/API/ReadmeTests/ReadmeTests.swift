@@ -46,6 +46,7 @@ extension ReadmeTests {
     @Test(arguments: [
         ("workflows", ["guide"]), ("database", ["database", "migrations"]), ("testing", ["testing"]),
         ("embedding", ["embedding"]), ("schedules", ["schedules"]), ("typescript", ["programs"]),
+        ("steering", ["steering"]),
         ("../README", ["order"]),
     ])
     func theGuideCompiles(_ page: String, _ names: [String]) throws {

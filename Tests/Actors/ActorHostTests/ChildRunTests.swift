@@ -46,6 +46,20 @@ private struct Supplier: DurableActor {
     }
 }
 
+/// Orders a wheel, and takes the order back when told.
+private struct Buyer: DurableActor {
+    struct Queues: Declarations { let doubts = Queue<Int>(), protests = Queue<String>() }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> [String] {
+        try await workflow.start("begin", \Factory.supplier, "wheel", input: .init(part: "wheel"))
+        try await workflow.sleep("think", for: .seconds(60))
+        let reasons = try await workflow.batch(
+            "reasons", from: .queue(\.doubts) { "doubt \($0.body)" }, .queue(\.protests) { $0.body }, upTo: 3)
+        try await workflow.cancelRun("stop", \Factory.supplier, "wheel", rollback: true)
+        return reasons
+    }
+}
+
 /// Its run returns nothing.
 private struct Note: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
@@ -55,6 +69,7 @@ private struct Note: DurableActor {
 
 private struct Factory: Registry {
     let note = Note()
+    let buyer = Buyer()
     let assembly: Assembly
     let supplier: Supplier
     init() { self.init(EffectLog()) }
@@ -87,5 +102,28 @@ struct ChildRunTests {
                 "completed", "cancelled", "completed", #"["the frame","run_failed","no wheel"]"#,
                 "ordered frame", "ordered wheel", "sent wheel back",
             ])
+    }
+
+    @Test("W32 W60: a run takes a batch from two queues, and cancels another run")
+    func cancelling() async throws {
+        let (end, _) = try await Trial { Factory($0) }.run { node -> [String] in
+            for (queue, body) in [("doubts", "1"), ("protests", #""no""#), ("doubts", "2"), ("doubts", "3")] {
+                try await node.send("buyer", "b", queue, body)
+            }
+            try await node.until("the order") { node.effects.distinctNames.contains("ordered wheel") }
+            try await node.until("the wheel is on its way") {
+                try await node.describe("supplier", "wheel").status == "sleeping"
+            }
+            try await node.until("the end of the buyer") {
+                node.clock.advance(by: .seconds(10))
+                return try await node.describe("buyer", "b").status == "completed"
+            }
+            let wheel = try await node.settle("supplier", "wheel")
+            guard case .output(let output) = try await node.perform("buyer", "b", .awaitRun) else {
+                return []
+            }
+            return [wheel.status, output.text] + node.effects.distinctNames.sorted()
+        }
+        #expect(end == ["cancelled", #"["doubt 1","no","doubt 2"]"#, "ordered wheel", "sent wheel back"])
     }
 }

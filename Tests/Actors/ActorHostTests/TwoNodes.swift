@@ -78,14 +78,15 @@ final class TwoNodes: Sendable {
 
     /// Performs a request at the owner, with the same identity until it is answered.
     func perform(
-        _ kind: String, _ key: String, _ operation: ActorRequest.Operation
+        _ kind: String, _ key: String, _ operation: ActorRequest.Operation,
+        as identity: RequestIdentity? = nil
     ) async throws -> ActorReply {
         let address = ActorAddress(kind: try ActorKind(kind), key: try ActorKey([key]))
         let partition = base.identity.ring.partition(of: address)
         let number = sequence.add(1, ordering: .relaxed).newValue
         let request = ActorRequest(
             target: address, operation: operation,
-            identity: .session(Self.session, sequence: number, acknowledged: 0))
+            identity: identity ?? .session(Self.session, sequence: number, acknowledged: 0))
         while true {
             let reply = Mutex<Result<ActorReply, ActorError>?>(nil)
             hosts[owner(of: partition)].submit(request) { result in reply.withLock { $0 = result } }

@@ -79,6 +79,7 @@ struct AccessMatrixTests {
         ("POST", "/actors/counter/a/database/query", #"{"sql":"DROP","write":true}"#, ["operate"]),
         ("POST", "/actors/counter/a/database/query", #"{"write":false,"write":true}"#, ["operate"]),
         ("POST", "/actors/counter/a/pause", "{}", ["operate"]),
+        ("POST", "/actors?command=pause&kind=counter", "{}", ["operate"]),
         ("POST", "/actors/counter/a/actions/apus:pause", "{}", ["operate"]),
         ("POST", "/actors/counter/a/actions/apus:database:replace", "{}", ["operate"]),
         ("DELETE", "/actors/counter/a", nil, ["operate"]), ("GET", "/audit", nil, ["operate"]),

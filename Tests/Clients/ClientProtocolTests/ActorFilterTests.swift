@@ -1,4 +1,5 @@
 import ClientProtocol
+import Identifiers
 import Testing
 
 @Suite("What of a page of actors somebody wants to see")
@@ -22,7 +23,20 @@ struct ActorFilterTests {
     func fields(_ status: String, _ fields: String, _ expected: String) throws {
         let filter = ActorFilter(
             statuses: status.isEmpty ? [] : [status], fields: Set(try ActorFilter.fields(fields)))
-        #expect(try filter.pick(from: Self.page, limit: 10).text == expected)
+        #expect(try filter.pick(from: Self.page, limit: 10, now: 0).text == expected)
+    }
+
+    @Test(arguments: [("0s", "a b"), ("1m", "a b"), ("61s", "a"), ("1H", "a"), ("2h", ""), ("99999d", "")])
+    func ages(_ age: String, _ keys: String) throws {
+        let page = Payload(
+            """
+            {"actors":[{"kind":"o","key":["a"],"run":{"status":"failed","since":"1970-01-01T01:00:00.000Z"}},
+            {"kind":"o","key":["b"],"run":{"status":"failed","since":"1970-01-01T01:59:00.000Z"}}]}
+            """)
+        var filter = ActorFilter()
+        filter.olderSeconds = ActorFilter.seconds(ofAge: age)
+        let found = try ActorFilter.addresses(in: filter.pick(from: page, limit: 10, now: 7_200_000_000))
+        #expect(found.flatMap(\.key.parts).joined(separator: " ") == keys)
     }
 
     @Test func unknownFieldsAreNamed() {

@@ -39,6 +39,9 @@ struct Floors {
         }
     }
 
+    /// The client has no server in it, and needs single HTTP requests.
+    private static let callsOfClients = (6, "HTTPCalls")
+
     /// What a core must not touch: its inputs come as arguments, its outputs are values.
     private static let modulesKeptFromCores = [
         "Foundation", "FoundationEssentials", "FoundationNetworking", "Logging", "Dispatch",
@@ -57,7 +60,7 @@ struct Floors {
         var breaches: [Breach] = []
         for (line, module) in Self.imports(of: source) {
             if let other = self.floor(of: module), other != floor,
-                !Self.importable(from: floor).contains(other)
+                !Self.importable(from: floor).contains(other), (floor, module) != Self.callsOfClients
             {
                 breaches.append(
                     Breach(source, line, "\(target) (floor \(floor)) imports \(module) (floor \(other))"))

@@ -33,6 +33,14 @@ struct StuckRunsTests {
             ]) == ["order/1", "order/5"])
     }
 
+    @Test func allAtOneStepInAnOutage() throws {
+        #expect(
+            try found([
+                ("retrying", 9_000, "charge"), ("retrying", 8_000, "charge"), ("retrying", 3_000, "charge"),
+                ("waiting", 9_000, "approval"), ("waiting", 8_000, "approval"),
+            ]) == ["order/0", "order/1"])
+    }
+
     @Test func whatWaitsForCodeOrPeople() throws {
         #expect(
             try found([

@@ -237,6 +237,8 @@ export interface Run {
   startedAt: string
   /** In words. */
   waitingFor?: string
+  /** One sentence on why the run stands where it does. */
+  explanation?: string
   /** Why it stands still. */
   reason?: string
   /** What the run has returned. */

@@ -57,13 +57,15 @@ enum DescribedActor {
                     of: actor.id, in: actor.partition, actor.run.record.life, isPrevious: isPrevious)
             }
             return ActorDescription.history(
-                of: actor.address, actor.id, life, entries ?? [], in: shard.store.identity)
+                of: actor.address, actor.id, life, entries ?? [], actor.run.record.steering,
+                in: shard.store.identity)
         case .stored(let actor, let partition):
             let run = try actor.runRecord()
             let life = run?.life ?? RunLife()
             let entries = try shard.store.history(of: actor.id, in: partition, life, isPrevious: isPrevious)
             return ActorDescription.history(
                 of: actor.address, actor.id, isPrevious ? life.ofPrevious : life, entries,
+                run?.steering ?? [],
                 in: shard.store.identity)
         }
     }

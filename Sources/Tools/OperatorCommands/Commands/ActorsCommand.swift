@@ -37,7 +37,7 @@ struct ActorsCommand: AsyncParsableCommand {
         func validate() throws {
             guard 1...1_000 ~= limit else { throw ValidationError("--limit must be 1 to 1000") }
             if let kind, (try? ActorKind(kind)) == nil { throw ValidationError("\"\(kind)\" is no kind") }
-            try SteeringArguments.check(status)
+            try ActorSelection.check(status)
             if let after, ActorAddress(path: after) == nil {
                 throw ValidationError("--after takes KIND/KEY, not \"\(after)\"")
             }
@@ -101,7 +101,7 @@ struct ActorsCommand: AsyncParsableCommand {
         var reason = ""
 
         func run() async throws {
-            try await target.steer(.park(reason: reason), usual: [], common)
+            try await target.steer(.park(reason: reason), common)
         }
     }
 
@@ -113,7 +113,7 @@ struct ActorsCommand: AsyncParsableCommand {
         @OptionGroup var target: SteeringArguments
 
         func run() async throws {
-            try await target.steer(.release, usual: ["parked", "quarantined"], common)
+            try await target.steer(.release, common)
         }
     }
 }

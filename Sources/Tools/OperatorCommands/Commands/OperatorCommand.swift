@@ -11,7 +11,7 @@ public struct OperatorCommand: AsyncParsableCommand {
         discussion: """
             Exit codes:
               0   done
-              1   the node says no, or the run that was watched failed
+              1   the node says no, or a run that was watched or awaited has not completed
               64  wrong arguments
               69  no node can be reached
             Colours appear on a terminal only, and never if NO_COLOR is set.

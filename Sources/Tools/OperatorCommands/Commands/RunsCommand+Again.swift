@@ -33,14 +33,12 @@ extension RunsCommand {
 
         func run() async throws {
             if !yes || preview {
-                try await target.steer(.rewind(step: to, isPreview: true), usual: Self.usual, common)
+                try await target.steer(.rewind(step: to, isPreview: true), common)
             }
             guard !preview else { return }
             if !yes { try Self.ask() }
-            try await target.steer(.rewind(step: to), usual: Self.usual, common)
+            try await target.steer(.rewind(step: to), common)
         }
-
-        private static let usual = SteeringArguments.going + ["failed", "stalled", "paused"]
 
         private static func ask() throws {
             guard isatty(STDIN_FILENO) != 0 else {
@@ -66,16 +64,19 @@ extension RunsCommand {
         @Option(help: ArgumentHelp("Another input for the run, as JSON.", valueName: "json"))
         var input: String?
 
-        func validate() throws {
-            guard let input else { return }
-            do throws(JSONError) { _ = try JSONSlice.payload(checking: Array(input.utf8).span) } catch {
-                throw ValidationError("the input is \(error)")
-            }
-        }
+        func validate() throws { try RunsCommand.check(input: input) }
 
         func run() async throws {
-            let usual = SteeringArguments.going + ["failed", "stalled", "paused", "cancelled"]
-            try await target.steer(.restart(input: input.map { Payload($0) }), usual: usual, common)
+            try await target.steer(.restart(input: input.map { Payload($0) }), common)
+        }
+    }
+}
+
+extension RunsCommand {
+    static func check(input: String?) throws {
+        guard let input else { return }
+        do throws(JSONError) { _ = try JSONSlice.payload(checking: Array(input.utf8).span) } catch {
+            throw ValidationError("the input is \(error)")
         }
     }
 }

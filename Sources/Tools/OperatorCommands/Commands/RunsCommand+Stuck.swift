@@ -8,7 +8,8 @@ extension RunsCommand {
             discussion: """
                 These are runs that wait for other code or for their release, and those that have been at \
                 one place ten times longer than others of their kind there, or for an hour if there are no \
-                others. What took less than a minute, or waits for less than an hour, is not listed.
+                others or if it is a step. What took less than a minute, or waits for less than an hour, \
+                is not listed.
                 """)
 
         @OptionGroup var common: CommonOptions

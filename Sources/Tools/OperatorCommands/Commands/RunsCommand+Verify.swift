@@ -74,9 +74,9 @@ struct OpenRuns: ParsableArguments {
     @Option(help: ArgumentHelp("Only runs at this status, such as sleeping. May be given several times."))
     var status: [String] = []
 
-    static let open = SteeringArguments.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
+    static let open = ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
 
-    func validate() throws { try SteeringArguments.check(status) }
+    func validate() throws { try ActorSelection.check(status) }
 
     /// - Returns: how many there are.
     func save(to path: String, _ node: NodeConnection) async throws -> Int {

@@ -7,8 +7,8 @@ struct RunsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "runs", abstract: "Shows, watches and steers the runs of actors.",
         subcommands: [
-            Show.self, Watch.self, Recover.self, Pause.self, Resume.self, Cancel.self, Rewind.self,
-            Restart.self, Stuck.self, Save.self, Verify.self,
+            Show.self, Watch.self, Await.self, Recover.self, Pause.self, Resume.self, Cancel.self,
+            Rewind.self, Restart.self, Stuck.self, Save.self, Verify.self,
         ])
 
     struct Show: AsyncParsableCommand {
@@ -43,7 +43,7 @@ extension RunsCommand {
         @OptionGroup var target: SteeringArguments
 
         func run() async throws {
-            try await target.steer(.recover, usual: ["failed", "stalled", "quarantined"], common)
+            try await target.steer(.recover, common)
         }
     }
 
@@ -62,7 +62,7 @@ extension RunsCommand {
         var reason = ""
 
         func run() async throws {
-            try await target.steer(.pause(reason: reason), usual: SteeringArguments.going, common)
+            try await target.steer(.pause(reason: reason), common)
         }
     }
 
@@ -73,7 +73,7 @@ extension RunsCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: SteeringArguments
 
-        func run() async throws { try await target.steer(.resume, usual: ["paused"], common) }
+        func run() async throws { try await target.steer(.resume, common) }
     }
 
     struct Cancel: AsyncParsableCommand {
@@ -87,8 +87,7 @@ extension RunsCommand {
         var rollback = false
 
         func run() async throws {
-            let usual = SteeringArguments.going + ["paused", "stalled"]
-            try await target.steer(.cancel(undoing: rollback), usual: usual, common)
+            try await target.steer(.cancel(undoing: rollback), common)
         }
     }
 }

@@ -80,7 +80,7 @@ struct SchedulesCommand: AsyncParsableCommand {
         @Option(help: "The schedule, as `apus schedules` names it.")
         var name: String
 
-        func run() async throws { try await target.steer(.unschedule(name: name), usual: [], common) }
+        func run() async throws { try await target.steer(.unschedule(name: name), common) }
     }
 }
 

@@ -52,7 +52,7 @@ extension RunsCommand {
         private func observe(
             _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
         ) async throws -> RunLook? {
-            let observation = RunObservation(node.location, address)
+            let observation = RunObservation(node, address)
             defer { observation.end() }
             var actor = KnownActor()
             var look: RunLook?
@@ -127,8 +127,11 @@ private struct RunObservation {
     let news: AsyncThrowingStream<News, any Error>
     private let tasks: [Task<Void, Never>]
 
-    init(_ location: NodeLocation, _ address: ActorAddress) {
-        let connection = ApusConnection(host: location.host, port: location.port)
+    init(_ node: NodeConnection, _ address: ActorAddress) {
+        var configuration = ClientConfiguration()
+        configuration.accessToken = node.token
+        let connection = ApusConnection(
+            host: node.location.host, port: node.location.port, configuration: configuration)
         let (news, told) = AsyncThrowingStream<News, any Error>.makeStream()
         self.news = news
         let events = Task {

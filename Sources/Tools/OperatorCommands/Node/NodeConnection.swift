@@ -29,6 +29,15 @@ package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
         }
     }
 
+    /// Whether the same request may succeed in a moment: after a failover, a restart or a pause.
+    var mayPass: Bool {
+        switch self {
+        case .unreachable: true
+        case .refused(let error): error.mayPass
+        case .foreign, .ended: false
+        }
+    }
+
     /// As `--help` documents them.
     package var exitCode: Int32 {
         switch self {
@@ -42,14 +51,14 @@ package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
 package struct NodeConnection: Sendable {
     package let location: NodeLocation
     private let caller: HTTPCaller
-    private let token: String?
+    /// What lets the caller in, where the node asks for a token.
+    let token: String?
 
     /// - Parameter token: what lets one in; nil: what the environment says.
     package init(_ location: NodeLocation, token: String? = nil) {
         self.location = location
-        self.token = token
-        caller = HTTPCaller(
-            host: location.host, port: location.port, token: token ?? Self.tokenOfEnvironment)
+        self.token = token ?? Self.tokenOfEnvironment
+        caller = HTTPCaller(host: location.host, port: location.port, token: self.token)
     }
 
     /// Another node, asked by the same person.
@@ -84,12 +93,43 @@ package struct NodeConnection: Sendable {
         return try await send(.POST, path, body)
     }
 
+    private static let answerTimeMax = Duration.seconds(30)
+
+    /// Repeats a request until its answer stands. A node that is absent at the first try is not waited for.
+    /// - Parameters:
+    ///   - key: by which the node recognises a repetition; nil if one does no harm.
+    ///   - deadline: when the last failure is thrown; nil: never.
+    func insist(
+        _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
+        until deadline: ContinuousClock.Instant? = .now + .seconds(60)
+    ) async throws(OperatorFailure) -> [UInt8] {
+        var pause = Duration.zero
+        while true {
+            let left = deadline.map { max($0 - .now, .seconds(1)) } ?? Self.answerTimeMax
+            do throws(OperatorFailure) {
+                return try await send(method, path, body, key: key, within: min(left, Self.answerTimeMax))
+            } catch {
+                if case .unreachable(_, .unreachable) = error, pause == .zero { throw error }
+                guard error.mayPass, deadline.map({ $0 > .now }) ?? true else { throw error }
+                pause = min(pause * 2 + .milliseconds(50), .seconds(1))
+                guard (try? await Task.sleep(for: pause)) != nil else { throw error }
+            }
+        }
+    }
+
     package func send(
         _ method: HTTPMethod, _ path: String, _ body: [UInt8] = []
     ) async throws(OperatorFailure) -> [UInt8] {
+        try await send(method, path, body, key: nil, within: Self.answerTimeMax)
+    }
+
+    private func send(
+        _ method: HTTPMethod, _ path: String, _ body: [UInt8], key: String?, within time: Duration
+    ) async throws(OperatorFailure) -> [UInt8] {
         let reply: HTTPReply
+        let headers = key.map { [("Idempotency-Key", $0)] } ?? []
         do throws(HTTPFailure) {
-            reply = try await caller.send(method, path, body: body, timeout: .seconds(30))
+            reply = try await caller.send(method, path, headers: headers, body: body, timeout: time)
         } catch { throw .unreachable(location, error) }
         if reply.isSuccess { return reply.body }
         struct Refusal: Decodable { var error: ActorError }

@@ -59,11 +59,12 @@ package struct RunText: Sendable {
         return troubles
     }
 
-    /// The last thing that somebody has done to it.
+    /// What people have done to it, oldest first.
     static func steering(_ run: RunDocument) -> [(String, String)] {
-        guard let last = run.steering?.last else { return [] }
-        let person = last.by.map { " by \($0)" } ?? ""
-        return [("steered", Phrases.oneLine("\(Phrases.time(last.at))\(person): \(last.outcome)"))]
+        (run.steering ?? []).map { command in
+            let person = command.by.map { " by \($0)" } ?? ""
+            return ("steered", Phrases.oneLine("\(Phrases.time(command.at))\(person): \(command.outcome)"))
+        }
     }
 
     /// What the run does or waits for, with the time that it waits until.
@@ -93,9 +94,12 @@ package struct RunText: Sendable {
                 table.note(indent + Phrases.oneLine(branch.name), .faint)
                 continue
             }
+            // What undoes a step has no name of its own, and is due only if the run fails.
+            let isUndo = entry.kind == "rollback"
+            let status = isUndo && entry.status == "due" ? "ready" : entry.status
             table.add([
-                .init(indent + Phrases.oneLine(branch.name)), .init(entry.kind, .faint),
-                .init(entry.status, Style.colour(ofStatus: entry.status)), .init(Self.took(entry)),
+                .init(indent + (isUndo ? "undo" : Phrases.oneLine(branch.name))), .init(entry.kind, .faint),
+                .init(status, Style.colour(ofStatus: status)), .init(Self.took(entry)),
                 .init(entry.attempts.map(String.init) ?? "", (entry.attempts ?? 1) > 1 ? .yellow : nil),
                 .init(Phrases.clock(entry.at), .faint), .init(Self.result(entry, now)),
             ])

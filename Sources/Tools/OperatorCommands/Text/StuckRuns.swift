@@ -5,7 +5,7 @@ import Identifiers
 package struct StuckRuns {
     /// How many times longer than the median of the others at the same place.
     private static let factor = 10.0
-    /// Where there are no others, in seconds.
+    /// Where there are no others, and for any step, in seconds.
     private static let aloneMax = 3_600.0
     /// What took less is not worth a look, in seconds; what people or other programs send may take longer.
     private static let (least, leastOfWaits) = (60.0, 3_600.0)
@@ -40,8 +40,10 @@ package struct StuckRuns {
         }
         return runs.filter { actor, run in
             if ["stalled", "quarantined", "parked"].contains(run.status) { return true }
-            let least = run.status == "waiting" ? Self.leastOfWaits : Self.least
-            return now - run.since > max(least, medians[Self.place(actor.kind, run)] ?? 0)
+            let usual = medians[Self.place(actor.kind, run)] ?? 0
+            if run.status == "waiting" { return now - run.since > max(Self.leastOfWaits, usual) }
+            // In an outage all runs stand at the same step, and the others are no measure.
+            return now - run.since > min(max(Self.least, usual), Self.aloneMax)
         }.sorted { $0.run.since < $1.run.since }
     }
 

@@ -52,6 +52,7 @@ export class ActorFacts extends View {
         ["home", this.#home],
         ["memory", awake ? "awake" : "asleep; it wakes when it is needed"],
         ["created", clock(createdAt, now)]])),
+      run?.explanation && h("section", h("h2", "Why its run stands there"), h("p", run.explanation)),
       run?.strikes && h("section", h("h2", "What its code did to its node"),
         h("ul", run.strikes.map(({ at, reason }) => h("li", `${clock(at, now)}: ${reason}`)))),
       run?.steering && h("section", h("h2", "What people did"),

@@ -1,0 +1,62 @@
+import Apus
+import ApusHTTP
+import ApusNode
+import Foundation
+
+/// Stands for three builds of the program: 1 is the first, 2 adds a check to orders, 3 adds it behind a
+/// version.
+let release = ProcessInfo.processInfo.environment["RELEASE"] ?? "1"
+let services = ProcessInfo.processInfo.environment["APUS_OUTSIDE_URL"] ?? "http://127.0.0.1:7500"
+
+/// Is charged, waits for the packer, and is shipped.
+struct Order: DurableActor {
+    struct State: DurableState { var cents = 1_000 }
+    struct Queues: Declarations { let packed = Queue<String>() }
+    struct Actions: Declarations {
+        let setPrice = Action<Int, Int> { turn, cents in
+            turn.state.cents = cents
+            return cents
+        }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> String {
+        var isChecked = release == "2"
+        if release == "3" { isChecked = try await workflow.version("fraud-check", latest: 2) > 1 }
+        if isChecked {
+            try await workflow.step("check") { _ = try await HTTP.post("\(services)/check", json: 0) }
+        }
+
+        let cents = try await workflow.turn("price") { $0.state.cents }
+        try await workflow.step("charge") {
+            _ = try await HTTP.post("\(services)/charge", json: cents)
+        } rollback: {
+            _ = try await HTTP.post("\(services)/refund", json: cents)
+        }
+        let parcel = try await workflow.next("packed", from: \.packed).body
+        return "\(cents) cents, shipped in \(parcel)"
+    }
+}
+
+/// Is mailed to the address of its input, with little patience.
+struct Invoice: DurableActor {
+    typealias Input = String
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> String {
+        let address = try workflow.input ?? "nobody"
+        try await workflow.step("mail", retry: .upTo(1)) {
+            _ = try await HTTP.post("\(services)/mail", json: address)
+        }
+        return "mailed to \(address)"
+    }
+}
+
+struct Shop: Registry {
+    let order = Order()
+    let invoice = Invoice()
+}
+
+/// The program of docs/steering.md.
+@main
+struct SteeredShop {
+    static func main() async throws { try await ApusNode.run(Shop()) }
+}

@@ -1,0 +1,90 @@
+import ArgumentParser
+import ClientProtocol
+import Foundation
+import HTTPCalls
+import Identifiers
+import NIOHTTP1
+
+extension RunsCommand {
+    struct Await: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Waits until runs have ended, and prints what they have returned.",
+            discussion: """
+                The command waits over restarts and failovers. It ends with 1 if a run has failed or was \
+                cancelled, or if the time is over.
+                """)
+
+        @OptionGroup var common: CommonOptions
+        @OptionGroup var actors: ActorSelection
+
+        @Option(
+            help: ArgumentHelp("Create the actor with this input first, unless it exists.", valueName: "json")
+        )
+        var input: String?
+
+        @Option(help: ArgumentHelp("Give up after so long, such as 90s, 15m or 1h.", valueName: "time"))
+        var timeout: Age?
+
+        func validate() throws {
+            try RunsCommand.check(input: input)
+            guard input == nil || actors.actorKind != nil else {
+                throw ValidationError("--input is for one actor: name it as KIND KEY")
+            }
+        }
+
+        func run() async throws {
+            let deadline = timeout.map { ContinuousClock.now + .seconds($0.seconds) }
+            try await common.perform { node in
+                guard let address = try actors.only else { return try await awaitAll(node, deadline) }
+                let (method, body): (HTTPMethod, String) = input.map { (.PUT, $0) } ?? (.GET, "")
+                let document = try await node.insist(method, "/actors/\(address)", Array(body.utf8))
+                guard try node.decode(ActorDocument.self, from: document).run != nil else {
+                    throw OperatorFailure.ended("\(address) has no run")
+                }
+                let output = try await output(of: address, node, deadline)
+                Console.print("\(common.json ? .object(["output": output]) : output)")
+            }
+        }
+
+        private func awaitAll(_ node: NodeConnection, _ deadline: ContinuousClock.Instant?) async throws {
+            var (completed, others) = (0, 0)
+            try await actors.forEach(at: node, usual: []) { address, run in
+                guard run != nil else { return }
+                do throws(OperatorFailure) {
+                    let output = try await output(of: address, node, deadline)
+                    completed += 1
+                    print(address, "\(output)", or: ["output": output])
+                } catch {
+                    guard case .refused(let end) = error, Self.ends.contains(end.code) else { throw error }
+                    others += 1
+                    print(address, Phrases.oneLine(end.message), or: ["error": .string(end.message)])
+                }
+            }
+            let summary = "\(completed) completed, \(others) ended otherwise"
+            if common.json { Console.complain(summary) } else { Console.print(summary) }
+            if others > 0 { throw ExitCode(1) }
+        }
+
+        private static let ends = ["run_failed", "run_cancelled", "destroyed"]
+
+        private func print(_ address: ActorAddress, _ text: String, or members: [String: JSONValue]) {
+            guard common.json else { return Console.print("\(address)  \(text)") }
+            var members = members
+            members["kind"] = .string(address.kind.name)
+            members["key"] = .array(address.key.parts.map(JSONValue.string))
+            Console.print("\(JSONValue.object(members))")
+        }
+
+        private func output(
+            of address: ActorAddress, _ node: NodeConnection, _ deadline: ContinuousClock.Instant?
+        ) async throws(OperatorFailure) -> JSONValue {
+            do throws(OperatorFailure) {
+                let answer = try await node.insist(.POST, "/actors/\(address)/await", until: deadline)
+                return try node.decode(JSONValue.self, from: answer)["output"] ?? .null
+            } catch {
+                guard case .unreachable(_, .timedOut) = error else { throw error }
+                throw .ended("the run of \(address) has not ended in time, and goes on")
+            }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+import Apus
+import ApusClient
+import ApusNode
+import ArgumentParser
+import ClientProtocol
+import Foundation
+import HTTPCalls
+import Identifiers
+import Logging
+import NIOHTTP1
+import NodeAssembly
+import OperatorCommands
+import TestAids
+import Testing
+
+private struct Parcel: DurableActor {
+    var firstStep = "weigh"
+    struct Queues: Declarations { let labels = Queue<String>() }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.step(firstStep) {}
+        _ = try await workflow.next("label", from: \.labels)
+    }
+}
+
+private struct Depot: Registry { var parcel = Parcel() }
+
+@Suite("Commands for all actors that a filter names", .timeLimit(.minutes(2)))
+struct SteeringManyTests {
+    /// With so many parcels that wait for their labels.
+    private func withDepot(
+        _ count: Int, _ body: (Client<Depot>, NodeConnection) async throws -> Void
+    ) async throws {
+        let configuration = NodeConfiguration(
+            dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
+        defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
+        let node = try await Node.start(
+            Depot(), configuration: configuration,
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+        let client = try Client(Depot.self, node: "http://127.0.0.1:\(node.port)")
+        for number in 0..<count {
+            let parcel = client.parcel("p/\(number) 100%")
+            try await parcel.create()
+            #expect(try await eventually { try await parcel.snapshot().run?.status == "waiting" })
+        }
+        try await body(client, NodeConnection(NodeLocation(host: "127.0.0.1", port: node.port)))
+        await client.close()
+        try await node.stop()
+    }
+
+    @Test("The Swift client steers over several pages, and tells what each actor has said")
+    func client() async throws {
+        try await withDepot(120) { client, _ in
+            let parked = client.parcel("p/7 100%")
+            try await parked.steer(.park(reason: "wet"), by: "bob")
+            #expect(try await client.parcel.steer(.pause(reason: ""), older: .seconds(3_600)).changed == 0)
+            var heard = 0
+            let paused = try await client.parcel.steer(
+                .pause(reason: "strike"), status: ["Waiting", "parked"], older: .zero, by: "ada"
+            ) { _, _ in heard += 1 }
+            #expect(paused.changed == 119 && heard == 120)
+            #expect(paused.refused.map { "\($0.key.parts) \($0.value.code)" } == [#"["p/7 100%"] parked"#])
+            let run = try #require(try await client.parcel("p/99 100%").snapshot().run)
+            #expect(run.explanation?.hasSuffix("ada has paused it: strike") == true)
+            #expect(run.steering?.map { "\($0.by ?? "") \($0.command)" } == ["ada pause"])
+            #expect(try await client.parcel.steer(.pause(reason: ""), status: ["paused"]).unchanged == 119)
+            let resumed = try await client.parcel.steer(.resume)
+            #expect(resumed.changed == 119 && resumed.unchanged == 0 && resumed.refused.isEmpty)
+        }
+    }
+
+    @Test("A request that is repeated under its key restarts each run once, as the history tells")
+    func repeated() async throws {
+        try await withDepot(3) { client, node in
+            let caller = HTTPCaller(host: "127.0.0.1", port: node.location.port)
+            for _ in 0..<2 {
+                let reply = try await caller.send(
+                    .POST, "/actors?command=restart&kind=parcel", headers: [("Idempotency-Key", "once")],
+                    body: Array(#"{"by":"ada"}"#.utf8))
+                #expect(
+                    try JSONValue(reply.body)["actors"]?.array?.map { $0["changed"]?.boolean } == [
+                        true, true, true,
+                    ])
+            }
+            let history = try JSONValue(await node.history(client.parcel("p/1 100%").address))
+            #expect(history["steering"]?.array?.map { $0["by"]?.string } == ["ada"])
+        }
+    }
+
+    @Test("A filter that is misspelt or missing reaches nobody")
+    func refusals() async throws {
+        try await withDepot(1) { client, node in
+            for query in [
+                "command=cancel", "command=cancel&kind=parcel&staus=failed",
+                "command=cancel&kind=parcel&older=1",
+                "command=restore&kind=parcel", "command=cancel&kind=parcel&status=", "kind=parcel",
+            ] {
+                await #expect(throws: OperatorFailure.self, "\(query)") {
+                    _ = try await node.send(.POST, "/actors?" + query)
+                }
+            }
+            let run = try await client.parcel("p/0 100%").snapshot().run
+            #expect(run?.status == "waiting")
+        }
+    }
+
+    @Test("W72: a test finds the saved runs that other code does not fit")
+    func misfits() async throws {
+        try await withDepot(2) { _, node in
+            let file = NSTemporaryDirectory() + "apus-\(UUID()).jsonl"
+            defer { try? FileManager.default.removeItem(atPath: file) }
+            var command = try #require(
+                try OperatorCommand.parseAsRoot(["runs", "save", file, "--node", "\(node.location)"])
+                    as? any AsyncParsableCommand)
+            try await command.run()
+            #expect(try await ApusNode.misfits(of: Depot(), file: file).isEmpty)
+            let other = Depot(parcel: Parcel(firstStep: "measure"))
+            #expect(try await ApusNode.misfits(of: other, file: file).count == 2)
+        }
+    }
+}

@@ -1,0 +1,142 @@
+import Foundation
+import TestAids
+import Testing
+
+@Suite("The commands of docs/steering.md print what the page shows", .timeLimit(.minutes(5)))
+struct SteeringPageTests {
+    @Test func typedInTheirOrder() async throws {
+        var page = URL(filePath: #filePath)
+        for _ in 0..<4 { page.deleteLastPathComponent() }
+        let transcript = Transcript(
+            try String(contentsOf: page.appending(path: "docs/steering.md"), encoding: .utf8))
+        for name in ["pause", "resume", "cancel", "recover", "rewind", "restart", "await", "verify", "stuck"]
+        {
+            #expect(transcript.commands.contains { $0.text.contains("apus runs \(name)") }, "\(name)")
+        }
+        let terminal = try Terminal()
+        defer { terminal.close() }
+        for command in transcript.commands {
+            let expected = Transcript.timeless(command.output)
+            var printed = try await terminal.type(command.text)
+            // A person looks later than a program does.
+            if command.onlyLooks {
+                try await eventually {
+                    printed = try await terminal.type(command.text)
+                    return Transcript.timeless(printed) == expected
+                }
+            }
+            try #require(Transcript.timeless(printed) == expected, "$ \(command.text)\n\(printed)")
+        }
+    }
+
+    @Test("watch and await show their token, and await outlasts its node")
+    func closedNode() async throws {
+        let terminal = try Terminal()
+        defer { terminal.close() }
+        let serve = "steered-shop --listen 127.0.0.1:7420 --operator-token-file token &"
+        let runs = "APUS_ACCESS_TOKEN_FILE=token apus runs"
+        _ = try await terminal.type("echo a-token-that-is-long-enough-for-an-operator > token")
+        _ = try await terminal.type("outside-world --listen 127.0.0.1:7500 &")
+        _ = try await terminal.type(serve)
+        let early = try await terminal.type("\(runs) await order o --input null --timeout 1s")
+        #expect(early == "apus: the run of order/o has not ended in time, and goes on")
+        let watching = try terminal.start("\(runs) watch order o")
+        let waiting = try terminal.start("\(runs) await --kind order")
+        _ = try await watching.line(containing: "packed")
+        _ = try await terminal.type("\(runs) await order o --timeout 2s")
+        _ = try await terminal.type("kill %2; wait %2")
+        _ = try await terminal.type(serve)
+        let queue = "localhost:7420/actors/order/o/queues/packed?access_token=$(cat token)"
+        _ = try await terminal.type(
+            #"curl -s \#(queue) -d '{"body":"a box"}'"#
+        )
+        #expect(try await watching.waitForEnd() == .exited(0), "\(watching.output.text)")
+        #expect(try await waiting.waitForEnd() == .exited(0))
+        #expect(
+            waiting.output.text == "order/o  \"1000 cents, shipped in a box\"\n1 completed, 0 ended otherwise"
+        )
+    }
+}
+
+/// The blocks of a page that show commands with what they print.
+private struct Transcript {
+    struct Command {
+        var text: String
+        var output = ""
+        var onlyLooks: Bool { text.contains(/runs show|actors list|runs stuck|_calls\?/) }
+    }
+
+    var commands: [Command] = []
+
+    init(_ page: String) {
+        for block in page.components(separatedBy: "```console\n").dropFirst() {
+            for line in block.split(separator: "\n").prefix(while: { $0 != "```" }) {
+                if line.hasPrefix("$ ") {
+                    commands.append(Command(text: String(line.dropFirst(2))))
+                } else {
+                    commands[commands.count - 1].output += line + "\n"
+                }
+            }
+        }
+    }
+
+    /// Without times, and without the widths of columns, which depend on them.
+    static func timeless(_ text: String) -> [Substring] {
+        text.replacing(/(\d{4}-\d\d-\d\d[T ])?\d\d:\d\d:\d\d(\.\d+)?/, with: "TIME")
+            .replacing(/\d+m \d\ds|[\d.]+ m?s\b/, with: "SPAN").split(whereSeparator: \.isWhitespace)
+    }
+}
+
+/// A shell in an empty folder, whose ports 7420 and 7500 are free ones.
+private final class Terminal {
+    private let folder = NSTemporaryDirectory() + "apus-terminal-\(UUID().uuidString.prefix(8))"
+    private let ports: (node: Int, services: Int)
+    private var jobs: [ChildProcess] = []
+    private var started: [ChildProcess] = []
+
+    init() throws {
+        ports = (try FreePorts.take(), try FreePorts.take())
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    }
+
+    func close() {
+        for process in started { process.send(SIGKILL) }
+        try? FileManager.default.removeItem(atPath: folder)
+    }
+
+    func start(_ command: String) throws -> ChildProcess {
+        let programs = URL(filePath: try Programs.path("apus")).deletingLastPathComponent().path
+        let line = command.replacing(":7420", with: ":\(ports.node)").replacing(
+            ":7500", with: ":\(ports.services)")
+        // The shell gives way to a single program, so that signals reach it.
+        let process = try ChildProcess(
+            "/bin/bash", ["-c", "cd \"$FOLDER\" && \(line.contains("|") ? "" : "exec env ")\(line)"],
+            environment: [
+                "FOLDER": folder, "PATH": programs + ":/usr/bin:/bin", "USER": "ada", "APUS_LOG": "critical",
+                "APUS_NODE": "127.0.0.1:\(ports.node)", "APUS_LISTEN": "127.0.0.1:\(ports.node)",
+                "APUS_OUTSIDE_URL": "http://127.0.0.1:\(ports.services)",
+            ])
+        started.append(process)
+        return process
+    }
+
+    /// - Returns: what the command prints; of one in the background, the line that says that it listens.
+    func type(_ command: String) async throws -> String {
+        var printed = ""
+        if let job = command.wholeMatch(of: /kill %(\d); wait %\d/).flatMap({ Int($0.1) }) {
+            let process = jobs.remove(at: job - 1)
+            process.send(SIGTERM)
+            try await process.waitForEnd()
+            printed = String(process.output.text.drop { $0 != "\n" })
+        } else if command.hasSuffix(" &") {
+            jobs.append(try start(String(command.dropLast(2))))
+            printed = try await jobs[jobs.count - 1].line(containing: "listening on")
+        } else {
+            let process = try start(command)
+            try await process.waitForEnd(within: .seconds(60))
+            printed = process.output.text
+        }
+        return printed.replacing(":\(ports.node)", with: ":7420").replacing(
+            ":\(ports.services)", with: ":7500")
+    }
+}
