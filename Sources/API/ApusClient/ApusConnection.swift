@@ -39,8 +39,6 @@ public final class ApusConnection: Sendable {
     let state: Mutex<State>
     let loop: any EventLoop
     let configuration: ClientConfiguration
-    /// The nodes that the program has named.
-    let seeds: [NodeAddress]
     private let logger: Logger
 
     /// Prepares a connection to one node, and to the others of its cluster by way of it; the first request or
@@ -90,7 +88,6 @@ public final class ApusConnection: Sendable {
         group: any EventLoopGroup, logger: Logger
     ) {
         self.configuration = configuration
-        self.seeds = seeds
         self.logger = logger
         loop = group.next()
         var generator = SystemRandomNumberGenerator()

@@ -1,8 +1,10 @@
 import ClientProtocol
+import ClientRouting
 import Foundation
 import HTTPCalls
 import Identifiers
 import NIOHTTP1
+import Synchronization
 
 /// What came of a command for many actors.
 public struct SteeringReport: Sendable {
@@ -18,7 +20,8 @@ extension KindReference {
     /// Gives a command to all actors of the kind that fit, as an operator:
     /// `try await client.order.steer(.recover, status: ["failed"], older: .seconds(3_600))`.
     ///
-    /// A request that is lost with its node is repeated at the others, and takes effect once.
+    /// It lists the actors page by page, and asks each one as `ActorReference.steer` does: a request that
+    /// is lost with its node is repeated, and takes effect once.
     /// - Parameters:
     ///   - status: of the runs; by default those for which the command is meant.
     ///   - older: only runs that have been at their status for so long.
@@ -30,62 +33,72 @@ extension KindReference {
         progress: (ActorKey, Result<SteeringOutcome, ActorError>) -> Void = { _, _ in }
     ) async throws -> SteeringReport {
         let steering = Steering(command, by: person)
-        var path = "/actors?command=\(steering.name)&kind=\(try kind.get().name)"
-        for text in status { path += "&status=\(try ActorFilter.status(text))" }
+        let statuses = status.isEmpty ? steering.usualStatuses : try status.map(ActorFilter.status)
+        let kind = try kind.get()
+        var path = "/actors?kind=\(kind.name)&fields=run" + statuses.map { "&status=\($0)" }.joined()
         if let older { path += "&older=\(UInt32(clamping: older.components.seconds))s" }
-        let key = UUID().uuidString
         var (report, after) = (SteeringReport(), "")
         while true {
             // An address for a query: its percent signs are escaped once more.
-            let rest = "&after=" + after.replacing("%", with: "%25")
-            let page = try await connection.post(path + rest, steering.document, key: key)
-            let steered = try JSONDecoder().decode(SteeredPage.self, from: Data(page))
-            for actor in steered.actors {
-                let key = try ActorKey(actor.key)
-                if let error = actor.error {
-                    report.refused[key] = error
-                    progress(key, .failure(error))
-                } else {
-                    let outcome = SteeringOutcome(changed: actor.changed == true, detail: actor.detail ?? "")
+            let document = try await connection.get(path + "&after=" + after.replacing("%", with: "%25"))
+            let page = try JSONDecoder().decode(ListPage.self, from: Data(document))
+            // An earlier node ignores the filters that it does not know.
+            guard older == nil || page.olderSeconds != nil else {
+                throw ActorError.badRequest(
+                    "the node is of an earlier release, and cannot pick runs by their age")
+            }
+            for actor in page.actors {
+                let address = ActorAddress(kind: kind, key: try ActorKey(actor.key))
+                after = address.description
+                guard statuses.isEmpty || statuses.contains(actor.run?.status ?? "") else { continue }
+                do throws(ClientError) {
+                    let outcome = try await connection.steer(address, steering)
                     if outcome.changed { report.changed += 1 } else { report.unchanged += 1 }
-                    progress(key, .success(outcome))
+                    progress(address.key, .success(outcome))
+                } catch {
+                    guard case .actor(let refusal) = error else { throw error }
+                    report.refused[address.key] = refusal
+                    progress(address.key, .failure(refusal))
                 }
             }
-            guard let next = steered.next else { return report }
-            after = next
+            guard page.more else { return report }
+            after = page.next ?? after
         }
     }
 }
 
-private struct SteeredPage: Decodable {
+private struct ListPage: Decodable {
     struct Actor: Decodable {
+        struct Run: Decodable { var status: String }
         var key: [String]
-        var changed: Bool?
-        var detail: String?
-        var error: ActorError?
+        var run: Run?
     }
     var actors: [Actor]
+    var more: Bool
     var next: String?
+    var olderSeconds: UInt64?
 }
 
 extension ApusConnection {
     private struct Refusal: Decodable { var error: ActorError }
 
-    /// Asks the nodes in turn until one has an answer that stands, for a minute.
-    fileprivate func post(_ path: String, _ body: Payload, key: String) async throws -> [UInt8] {
-        let patience = Duration.seconds(60)
-        let deadline = ContinuousClock.now + patience
+    /// Asks the nodes in turn until one has an answer that stands, within the time of a call.
+    fileprivate func get(_ path: String) async throws -> [UInt8] {
+        let deadline = ContinuousClock.now + configuration.timeout
         var tries = 0
         while true {
             guard status != .closed else { throw ClientError.closed }
-            let node = seeds[tries % seeds.count]
+            let nodes = state.withLock { $0.core.addresses }
+            let node = nodes[tries % nodes.count]
             let reply = try? await HTTPCaller(
                 host: node.host, port: node.port, token: configuration.accessToken
             )
-            .send(.POST, path, headers: [("Idempotency-Key", key)], body: body.bytes, timeout: patience)
+            .send(.GET, path, timeout: configuration.timeout / 3)
             if let reply, reply.isSuccess { return reply.body }
             let error = reply.flatMap { try? JSONDecoder().decode(Refusal.self, from: Data($0.body)) }?.error
             if let error, !error.mayPass { throw error }
+            // A proxy answers for a node that is away with 5xx.
+            if let reply, error == nil, reply.status < 500 { throw ClientError.unexpectedReply }
             guard ContinuousClock.now < deadline else { throw error ?? ClientError.timedOut }
             tries += 1
             try await Task.sleep(for: .milliseconds(min(50 * tries, 1_000)))

@@ -229,6 +229,7 @@ final class LivingHost: ActorService {
         }
     }
 
+    var virtualTime: UInt64? { clock.reading().wall.rawValue }
     func status() async -> Payload { await life.host.status() }
     func figures() async -> [NodeFigure] { await life.host.figures() }
 

@@ -264,13 +264,17 @@ final class SharedHosts: ActorService {
         if let (id, host) = found { host.unsubscribe(id) }
     }
 
+    var virtualTime: UInt64? { clock.reading().wall.rawValue }
     func status() async -> Payload { await hosts.first?.status() ?? .null }
     func figures() async -> [NodeFigure] { await hosts.first?.figures() ?? [] }
 
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
-        // Every host knows its own actors only; a test asks for actors by name.
-        guard let host = hosts.first else { throw .stopping }
-        return try await host.list(kind: kind, after: after, limit: limit)
+        var pages: [ActorPage] = []
+        for host in hosts {
+            let document = try await host.list(kind: kind, after: after, limit: limit)
+            do { pages.append(try ActorPage(document)) } catch { throw .internalError }
+        }
+        return ActorPage(merging: pages, limit: limit).document
     }
 }
 

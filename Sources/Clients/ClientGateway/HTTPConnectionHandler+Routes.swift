@@ -92,7 +92,8 @@ extension HTTPConnectionHandler {
         if filter.statuses.isEmpty { filter.statuses = Set(steering.usualStatuses) }
         filter.fields = ["key"]
         let (pass, from) = (exchange.pass, address)
-        fetch(needing: .operate, of: kind) { [gateway, filter] (_) throws(ActorError) in
+        fetch { [gateway, filter] (_) throws(ActorError) in
+            try gateway.admit(steering, of: kind, showing: pass, from: from)
             let page = try await gateway.list(kind: kind, after: after, limit: limit, filter)
             return try await gateway.give(steering, toAllOf: page, as: identity, showing: pass, from: from)
         }

@@ -99,6 +99,8 @@ public struct ActorFilter: Hashable, Sendable {
             }
             json.member("more") { $0.raw(hasMore ? "true" : "false") }
             if hasMore, let last { json.member("next") { $0.string(last.description) } }
+            // Earlier nodes ignore an age; by this a client knows that the page obeys it.
+            if let olderSeconds { json.member("olderSeconds") { $0.raw("\(olderSeconds)") } }
         }
         return Payload(json.bytes)
     }
@@ -115,17 +117,6 @@ public struct ActorFilter: Hashable, Sendable {
             }
         }
         return Payload(json.bytes)
-    }
-
-    /// The addresses of a page's actors.
-    public static func addresses(in page: Payload) throws(ActorError) -> [ActorAddress] {
-        let bytes = page.bytes
-        guard let list = try? JSONSlice.members(of: bytes.span)["actors"],
-            let places = try? JSONScanner.elements(bytes.span, in: list.place)
-        else { throw .internalError }
-        return try places.map { (place) throws(ActorError) in
-            try facts(of: JSONSlice(place: place).payload(in: bytes.span)).address
-        }
     }
 
     private static func facts(

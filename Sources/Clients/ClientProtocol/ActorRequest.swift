@@ -135,6 +135,9 @@ public protocol ActorService: Sendable {
     /// Why nothing at all can be served at the moment; nil if that is not so.
     var obstacle: ActorError? { get }
 
+    /// The time of a test's clock, in microseconds since 1970; nil where the machine's clock counts.
+    var virtualTime: UInt64? { get }
+
     /// Performs a request. `reply` is called exactly once, on any thread, and never before everything that
     /// the reply tells is durable (R17).
     /// - Returns: a token for `abandon`.
@@ -172,6 +175,7 @@ public protocol ActorService: Sendable {
 
 extension ActorService {
     public var obstacle: ActorError? { nil }
+    public var virtualTime: UInt64? { nil }
     public func figures() async -> [NodeFigure] { [] }
 
     public func subscribe(

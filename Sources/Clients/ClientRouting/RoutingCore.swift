@@ -142,7 +142,7 @@ package struct RoutingCore {
     // MARK: Connections
 
     /// All addresses, in the order in which they are tried.
-    private var addresses: [NodeAddress] {
+    package var addresses: [NodeAddress] {
         var all = seeds
         for node in (table?.addresses ?? [:]).sorted(by: { $0.key < $1.key }) where !all.contains(node.value)
         {

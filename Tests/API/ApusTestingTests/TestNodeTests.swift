@@ -174,6 +174,17 @@ struct TestClusterTests {
         await cluster.stop()
     }
 
+    @Test("A filter reaches the actors of all nodes, by the test's clock")
+    func steeringMany() async throws {
+        let cluster = try await TestCluster(Shop(Mail()), seed: 1)
+        for number in 0..<12 { try await cluster.client.order("old-\(number)").create() }
+        try await cluster.advance(by: .hours(2))
+        try await cluster.client.order("new").create()
+        try await cluster.settle()
+        #expect(try await cluster.client.order.steer(.pause(reason: ""), older: .hours(1)).changed == 12)
+        await cluster.stop()
+    }
+
     @Test("The last node stays")
     func last() async throws {
         let cluster = try await TestCluster(Shop(Mail()), nodes: 2, seed: 1)

@@ -166,11 +166,13 @@ struct AccessMatrixTests {
             #expect(try await status("PUT", "/actors/counter/org-2/a") == 403)
             #expect(try await status("GET", "/actors/other/org-1/a") == 403)
             #expect(try await status("GET", "/actors?kind=counter") == 403, "a list has other keys, too")
+            #expect(try await status("POST", "/actors?command=cancel&kind=counter") == 403)
             #expect(try await status("DELETE", "/access/shop", Self.operatorToken) == 200)
             #expect(try await status("GET", "/actors/counter/org-1/a") == 401)
             #expect(try await status("GET", "/audit", Self.operatorToken) == 200)
             let audit = try await http.ask("GET", "/audit", headers: [Self.bearer(Self.operatorToken)]).body
             #expect(audit.contains(#""command":"tokens revoke shop","result":"done""#), "\(audit)")
+            #expect(audit.contains(#""command":"cancel""#), "\(audit)")
             #expect(!audit.contains(token))
         }
     }

@@ -35,8 +35,8 @@ struct ActorFilterTests {
             """)
         var filter = ActorFilter()
         filter.olderSeconds = ActorFilter.seconds(ofAge: age)
-        let found = try ActorFilter.addresses(in: filter.pick(from: page, limit: 10, now: 7_200_000_000))
-        #expect(found.flatMap(\.key.parts).joined(separator: " ") == keys)
+        let found = try ActorPage(filter.pick(from: page, limit: 10, now: 7_200_000_000)).actors
+        #expect(found.flatMap(\.address.key.parts).joined(separator: " ") == keys)
     }
 
     @Test func unknownFieldsAreNamed() {

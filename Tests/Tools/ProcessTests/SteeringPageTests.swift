@@ -39,7 +39,7 @@ struct SteeringPageTests {
         _ = try await terminal.type("outside-world --listen 127.0.0.1:7500 &")
         _ = try await terminal.type(serve)
         let early = try await terminal.type("\(runs) await order o --input null --timeout 1s")
-        #expect(early == "apus: the run of order/o has not ended in time, and goes on")
+        #expect(early == "apus: the time is over")
         let watching = try terminal.start("\(runs) watch order o")
         let waiting = try terminal.start("\(runs) await --kind order")
         _ = try await watching.line(containing: "packed")
@@ -80,10 +80,11 @@ private struct Transcript {
         }
     }
 
-    /// Without times, and without the widths of columns, which depend on them.
+    /// Without times, and without what depends on them: widths of columns, and who is still in memory.
     static func timeless(_ text: String) -> [Substring] {
         text.replacing(/(\d{4}-\d\d-\d\d[T ])?\d\d:\d\d:\d\d(\.\d+)?/, with: "TIME")
-            .replacing(/\d+m \d\ds|[\d.]+ m?s\b/, with: "SPAN").split(whereSeparator: \.isWhitespace)
+            .replacing(/\d+m \d\ds|[\d.]+ m?s\b/, with: "SPAN").replacing(/in memory.*/, with: "").split(
+                whereSeparator: \.isWhitespace)
     }
 }
 

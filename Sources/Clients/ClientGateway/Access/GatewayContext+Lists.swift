@@ -1,3 +1,4 @@
+import AccessCore
 import ClientProtocol
 import Identifiers
 
@@ -8,7 +9,22 @@ extension GatewayContext {
     ) async throws(ActorError) -> Payload {
         let looksAt = filter.leavesOut ? ActorFilter.lookedAtMax : limit
         let page = try await service.list(kind: kind, after: after, limit: looksAt)
-        return filter == ActorFilter() ? page : try filter.pick(from: page, limit: limit, now: AuditTrail.now)
+        guard filter != ActorFilter() else { return page }
+        return try filter.pick(from: page, limit: limit, now: service.virtualTime ?? AuditTrail.now)
+    }
+
+    /// Refuses a command for many as a whole, with a line in the audit.
+    func admit(
+        _ steering: Steering, of kind: String?, showing pass: AccessPass, from address: String
+    ) throws(ActorError) {
+        do throws(ActorError) { try access.admit(pass, for: .operate, kind: kind) } catch {
+            var entry = AuditTrail.Entry(
+                by: try access.caller(pass).name ?? "", from: address, command: steering.name,
+                actor: "\(kind ?? "*")/*")
+            entry.error = error
+            configuration.audit?.add(entry)
+            throw error
+        }
     }
 
     /// Gives a command to the actors of a page, one after the other. Each request is admitted and audited as
@@ -20,7 +36,8 @@ extension GatewayContext {
         from address: String
     ) async throws(ActorError) -> Payload {
         var results: [(ActorAddress, Result<SteeringOutcome, ActorError>)] = []
-        for actor in try ActorFilter.addresses(in: page) {
+        guard let actors = try? ActorPage(page).actors else { throw .internalError }
+        for (actor, _) in actors {
             let request = ActorRequest(target: actor, operation: .steer(steering), identity: identity)
             let reply: Result<ActorReply, ActorError> = await withUnsafeContinuation { continuation in
                 do throws(ActorError) {

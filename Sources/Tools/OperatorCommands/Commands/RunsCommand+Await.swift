@@ -33,25 +33,38 @@ extension RunsCommand {
         }
 
         func run() async throws {
-            let deadline = timeout.map { ContinuousClock.now + .seconds($0.seconds) }
+            let deadline = ContinuousClock.now + .seconds(timeout?.seconds ?? Double(UInt32.max))
             try await common.perform { node in
-                guard let address = try actors.only else { return try await awaitAll(node, deadline) }
-                let (method, body): (HTTPMethod, String) = input.map { (.PUT, $0) } ?? (.GET, "")
-                let document = try await node.insist(method, "/actors/\(address)", Array(body.utf8))
-                guard try node.decode(ActorDocument.self, from: document).run != nil else {
-                    throw OperatorFailure.ended("\(address) has no run")
+                var node = node
+                node.deadline = deadline
+                do {
+                    guard let address = try actors.only else { return try await awaitAll(node) }
+                    try await awaitOne(address, node)
+                } catch let failure as OperatorFailure where failure.mayPass && .now >= deadline {
+                    if case .unreachable(_, .timedOut) = failure {
+                        throw OperatorFailure.ended("the time is over")
+                    }
+                    throw OperatorFailure.ended("the time is over: \(failure)")
                 }
-                let output = try await output(of: address, node, deadline)
-                Console.print("\(common.json ? .object(["output": output]) : output)")
             }
         }
 
-        private func awaitAll(_ node: NodeConnection, _ deadline: ContinuousClock.Instant?) async throws {
+        private func awaitOne(_ address: ActorAddress, _ node: NodeConnection) async throws {
+            let (method, body): (HTTPMethod, String) = input.map { (.PUT, $0) } ?? (.GET, "")
+            let document = try await node.insist(method, "/actors/\(address)", Array(body.utf8))
+            guard try node.decode(ActorDocument.self, from: document).run != nil else {
+                throw OperatorFailure.ended("\(address) has no run")
+            }
+            let output = try await output(of: address, node)
+            Console.print("\(common.json ? .object(["output": output]) : output)")
+        }
+
+        private func awaitAll(_ node: NodeConnection) async throws {
             var (completed, others) = (0, 0)
             try await actors.forEach(at: node, usual: []) { address, run in
                 guard run != nil else { return }
                 do throws(OperatorFailure) {
-                    let output = try await output(of: address, node, deadline)
+                    let output = try await output(of: address, node)
                     completed += 1
                     print(address, "\(output)", or: ["output": output])
                 } catch {
@@ -76,15 +89,10 @@ extension RunsCommand {
         }
 
         private func output(
-            of address: ActorAddress, _ node: NodeConnection, _ deadline: ContinuousClock.Instant?
+            of address: ActorAddress, _ node: NodeConnection
         ) async throws(OperatorFailure) -> JSONValue {
-            do throws(OperatorFailure) {
-                let answer = try await node.insist(.POST, "/actors/\(address)/await", until: deadline)
-                return try node.decode(JSONValue.self, from: answer)["output"] ?? .null
-            } catch {
-                guard case .unreachable(_, .timedOut) = error else { throw error }
-                throw .ended("the run of \(address) has not ended in time, and goes on")
-            }
+            let answer = try await node.insist(.POST, "/actors/\(address)/await")
+            return try node.decode(JSONValue.self, from: answer)["output"] ?? .null
         }
     }
 }

@@ -17,7 +17,7 @@ extension NodeConnection {
             for actor in page.actors {
                 isNone = false
                 // A run has the age that it had when the page was made.
-                if let older, let run = actor.run, max(0, .now - run.since) < older.seconds { continue }
+                if let older, actor.run.map({ max(0, .now - $0.since) < older.seconds }) ?? true { continue }
                 do {
                     let address = try ActorAddress(kind: ActorKind(actor.kind), key: ActorKey(actor.key))
                     try await body(address, actor.run)

@@ -3,6 +3,7 @@ import Foundation
 import HTTPCalls
 import Identifiers
 import NIOHTTP1
+import Synchronization
 
 /// Why a command cannot say what was asked.
 package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
@@ -50,7 +51,12 @@ package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
 /// Asks a node; the only way in which a command touches one.
 package struct NodeConnection: Sendable {
     package let location: NodeLocation
+    /// When `insist` gives up; nil: a minute after it began.
+    var deadline: ContinuousClock.Instant?
     private let caller: HTTPCaller
+    private final class Contact: Sendable { let wasMade = Atomic(false) }
+    /// Whether a connection to the node has ever been made.
+    private let contact = Contact()
     /// What lets the caller in, where the node asks for a token.
     let token: String?
 
@@ -95,22 +101,21 @@ package struct NodeConnection: Sendable {
 
     private static let answerTimeMax = Duration.seconds(30)
 
-    /// Repeats a request until its answer stands. A node that is absent at the first try is not waited for.
-    /// - Parameters:
-    ///   - key: by which the node recognises a repetition; nil if one does no harm.
-    ///   - deadline: when the last failure is thrown; nil: never.
+    /// Repeats a request until its answer stands. A node that was never reached is not waited for.
+    /// - Parameter key: by which the node recognises a repetition; nil if one does no harm.
     func insist(
-        _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil,
-        until deadline: ContinuousClock.Instant? = .now + .seconds(60)
+        _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil
     ) async throws(OperatorFailure) -> [UInt8] {
+        let deadline = self.deadline ?? .now + .seconds(60)
         var pause = Duration.zero
         while true {
-            let left = deadline.map { max($0 - .now, .seconds(1)) } ?? Self.answerTimeMax
+            let left = max(deadline - .now, .seconds(1))
             do throws(OperatorFailure) {
                 return try await send(method, path, body, key: key, within: min(left, Self.answerTimeMax))
             } catch {
-                if case .unreachable(_, .unreachable) = error, pause == .zero { throw error }
-                guard error.mayPass, deadline.map({ $0 > .now }) ?? true else { throw error }
+                guard contact.wasMade.load(ordering: .relaxed), error.mayPass, deadline > .now else {
+                    throw error
+                }
                 pause = min(pause * 2 + .milliseconds(50), .seconds(1))
                 guard (try? await Task.sleep(for: pause)) != nil else { throw error }
             }
@@ -130,7 +135,11 @@ package struct NodeConnection: Sendable {
         let headers = key.map { [("Idempotency-Key", $0)] } ?? []
         do throws(HTTPFailure) {
             reply = try await caller.send(method, path, headers: headers, body: body, timeout: time)
-        } catch { throw .unreachable(location, error) }
+        } catch {
+            if case .unreachable = error {} else { contact.wasMade.store(true, ordering: .relaxed) }
+            throw .unreachable(location, error)
+        }
+        contact.wasMade.store(true, ordering: .relaxed)
         if reply.isSuccess { return reply.body }
         struct Refusal: Decodable { var error: ActorError }
         if let refusal = try? JSONDecoder().decode(Refusal.self, from: Data(reply.body)) {

@@ -1,15 +1,14 @@
-import ClientProtocol
 import Identifiers
 
 /// A page of actors as a host lists them: `{"actors": [...], "more": ...}`, in the order of their addresses.
-struct ActorPage {
-    var actors: [(address: ActorAddress, description: Payload)] = []
-    var hasMore = false
+package struct ActorPage {
+    package var actors: [(address: ActorAddress, description: Payload)] = []
+    package var hasMore = false
 
-    init() {}
+    package init() {}
 
     /// - Throws: for what no host writes.
-    init(_ document: Payload) throws {
+    package init(_ document: Payload) throws {
         let bytes = document.bytes
         let members = try JSONSlice.members(of: bytes.span)
         guard let list = members["actors"], let more = members["more"]?.boolean(in: bytes.span) else {
@@ -32,7 +31,7 @@ struct ActorPage {
     }
 
     /// The first actors of several pages that have no actor in common.
-    init(merging pages: [ActorPage], limit: Int) {
+    package init(merging pages: [ActorPage], limit: Int) {
         var all = pages.flatMap(\.actors).sorted { $0.address < $1.address }
         // What follows on a page that goes on may come before what others have.
         let horizon = pages.filter(\.hasMore).compactMap(\.actors.last?.address).min()
@@ -41,7 +40,7 @@ struct ActorPage {
         hasMore = all.count > limit || pages.contains { $0.hasMore }
     }
 
-    var document: Payload {
+    package var document: Payload {
         var json = JSONText()
         json.object { json in
             json.member("actors") { json in
