@@ -310,8 +310,16 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     package func restore(state: [UInt8]?) throws {
         guard let state else { return }
-        let value = try PayloadCoding.decode(Definition.State.self, from: state)
+        let value =
+            Self.isNoState(state)
+            ? Definition.State() : try PayloadCoding.decode(Definition.State.self, from: state)
         live.withLock { ($0.state, $0.encoded, $0.collections) = (value, state, nil) }
+    }
+
+    /// Whether the kind has no state, and storage says the same. An actor that keeps everything in its
+    /// database then wakes without a decoder and an encoder.
+    private static func isNoState(_ encoded: [UInt8]) -> Bool {
+        Definition.State.self == NoState.self && encoded.elementsEqual("{}".utf8)
     }
 
     package func wake(now: Timestamp) throws -> TurnEffects {
@@ -376,6 +384,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     /// - Returns: the encoded state, if it has changed.
     private func keep(_ state: Definition.State, after before: Live) throws -> [UInt8]? {
+        if Self.isNoState(before.encoded) { return nil }
         if before.collections != nil, kind.stateLayout?.isSame(state, before.state) == true { return nil }
         var collections: EncodedCollections? = before.collections ?? EncodedCollections()
         let encoded = try PayloadCoding.encode(state, unless: before.encoded, &collections)

@@ -174,7 +174,7 @@ static int vfs_now_in_days(sqlite3_vfs *vfs, double *now) {
 static const char settings[] =
     "PRAGMA page_size=4096; PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=MEMORY;"
     "PRAGMA synchronous=OFF; PRAGMA cache_spill=OFF; PRAGMA temp_store=MEMORY; PRAGMA secure_delete=OFF;"
-    "PRAGMA mmap_size=0; PRAGMA foreign_keys=ON;";
+    "PRAGMA mmap_size=0;";
 
 void apus_capture_foreign_keys(sqlite3 *database, int is_on) {
     sqlite3_db_config(database, SQLITE_DBCONFIG_ENABLE_FKEY, is_on, NULL);
@@ -214,6 +214,7 @@ int apus_capture_open(const apus_capture_calls *calls, apus_capture **capture, s
         SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE;
     code = sqlite3_open_v2("/actor", database, flags, made->name);
     if (code == SQLITE_OK) code = sqlite3_exec(*database, settings, NULL, NULL, NULL);
+    if (code == SQLITE_OK) code = sqlite3_db_config(*database, SQLITE_DBCONFIG_ENABLE_FKEY, 1, (int *)0);
     // Keeps SQL from writing into the schema table and into the tables behind virtual ones.
     if (code == SQLITE_OK) code = sqlite3_db_config(*database, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)0);
     if (code == SQLITE_OK) {
