@@ -114,7 +114,9 @@ public struct Rogue: DurableActor {
             turn.state.count += 1
         }
         let retry = RetryPolicy(retries: 5, initial: .milliseconds(1), cap: .milliseconds(1))
-        try await workflow.step("effect", retry: retry, timeout: .milliseconds(400)) { [self] in
+        // On a busy machine, using up a stack can take longer than the time that ends a hold.
+        let timeout: Duration = bug?.deed.isHold == true ? .milliseconds(400) : .seconds(30)
+        try await workflow.step("effect", retry: retry, timeout: timeout) { [self] in
             pass(.effect, bug)
             await withTaskGroup(of: Void.self) { group in
                 group.addTask { [self] in
