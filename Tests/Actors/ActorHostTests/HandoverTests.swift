@@ -124,6 +124,46 @@ private struct House: Registry {
         try await node.host.stop()
     }
 
+    @Test("Requests that have waited for their partition, and then for their actor, are performed in order")
+    func waitingTwice() async throws {
+        let node = try MovingNode()
+        await node.own()
+        node.store.holdApplying()
+        #expect(try await node.perform(.add()) == "1")
+        // The actor cannot leave memory before the tables have its change.
+        let done = Self.begin(node)
+        #expect(await node.until { done.isOn })
+        // With a deadline, so that a shard that passes them around for ever can be stopped.
+        for number in 2...6 { try node.submit("\(number)", .add(), timeLeftMillis: 1_000) }
+        node.host.handOver(node.partition, Self.epoch, .cancel)
+        await node.settle()
+        node.store.apply(node.partition)
+        await node.until { node.replies.all.count == 5 }
+        node.clock.advance(by: .seconds(2))
+        #expect(node.replies.all == (2...6).map { "\($0): \($0)" })
+        node.host.abandon()
+    }
+
+    @Test("Requests that wait for an actor when a handover begins stay before those that come later")
+    func waitingBefore() async throws {
+        let node = try MovingNode(settings: HostSettings(shards: 1, idleOverride: .seconds(1)))
+        await node.own()
+        node.store.holdApplying()
+        #expect(try await node.perform(.add()) == "1")
+        node.clock.advance(by: .seconds(2))
+        await node.settle()
+        for number in 2...3 { try node.submit("\(number)", .add()) }
+        let done = Self.begin(node)
+        #expect(await node.until { done.isOn })
+        try node.submit("4", .add())
+        node.store.apply(node.partition)
+        await node.settle()
+        #expect(node.replies.all.isEmpty)
+        node.host.handOver(node.partition, Self.epoch, .cancel)
+        #expect(await node.replies(3) == ["2: 2", "3: 3", "4: 4"])
+        node.host.abandon()
+    }
+
     @Test("W11 W13: what does not end is cut off, which costs no retry and is no crash, however often")
     func insist() async throws {
         let door = Switch()

@@ -20,7 +20,10 @@ extension Shard {
         }
         if isStopping { return request.reply(.failure(.stopping)) }
         guard let log = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
-        guard log.isServing, isArrival || !log.isAdmitting else { return wait(.request(request), for: log) }
+        // A revived request was admitted before. Sent back, it would go between the two queues for ever.
+        guard log.isServing, isArrival || isRevived || !log.isAdmitting else {
+            return wait(.request(request), for: log)
+        }
         request.begin(in: log)
         if !isRevived, reviving[address] != nil { return reviving[address, default: []].append(request) }
         if let actor = live[address], mustWait(request, for: actor) { return actor.park(request) }

@@ -459,6 +459,11 @@ final class Shard: @unchecked Sendable {
     }
 
     private func reviveNext(_ address: ActorAddress) {
+        if !isStopping, let log = partitions[ring.partition(of: address)], !log.isServing {
+            // They wait for the partition now, and have come before what waits there.
+            let waiting = (reviving.removeValue(forKey: address) ?? []).filter { !$0.isAnswered }
+            return log.arrivals.prepend(contentsOf: waiting.map { .request($0) })
+        }
         guard let request = reviving[address]?.popFirst() else {
             reviving[address] = nil
             return
