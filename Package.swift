@@ -142,6 +142,7 @@ let package = Package(
         inC("CChecksum"),
         inC("CGuests"),
         inC("CCaptureVFS", ["CSQLite"]),
+        inC("CGatherVFS", ["CSQLite"]),
         vocabulary("Identifiers"),
         vocabulary("ByteCoding", ["CChecksum", "Identifiers"]),
         vocabulary("TimeAndChance"),
@@ -165,7 +166,7 @@ let package = Package(
         host("StoreInMemory", in: "Actors", ["ActorHost", "PartitionStore"]),
 
         // Storage: what lasts
-        driver("SQLiteDriver", in: "Storage", ["CSQLite"]),
+        driver("SQLiteDriver", in: "Storage", ["CSQLite", "CGatherVFS"]),
         driver("DurableFiles", in: "Storage"),
         driver("ActorDatabase", in: "Storage", ["CSQLite", "CCaptureVFS", "SQLValues"]),
         driver(
@@ -337,7 +338,7 @@ let package = Package(
             ]),
         tests(of: "RandomWorkflows", in: "Actors", ["ActorHost"]),
 
-        tests(of: "SQLiteDriver", in: "Storage"),
+        tests(of: "SQLiteDriver", in: "Storage", ["FaultyDisk"]),
         tests(of: "ActorDatabase", in: "Storage", ["CSQLite"]),
         tests(
             of: "PartitionStore", in: "Storage",

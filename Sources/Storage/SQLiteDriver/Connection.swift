@@ -1,3 +1,4 @@
+import CGatherVFS
 import CSQLite
 
 /// One open database file. Not thread-safe (`SQLITE_OPEN_NOMUTEX`): whoever owns it guards it with a lock or
@@ -18,6 +19,17 @@ public final class Connection {
             path: path, name: path, flags: SQLITE_OPEN_READWRITE | (create ? SQLITE_OPEN_CREATE : 0))
     }
 
+    /// Opens an existing file for this connection alone, which syncs each commit and keeps its log.
+    /// Neighbouring writes go to the system together, so a commit of many pages takes few calls.
+    package convenience init(durable path: String) throws(SQLiteError) {
+        try self.init(path: path, name: path, flags: SQLITE_OPEN_READWRITE, vfs: apus_gather_vfs())
+        // First, so that a file that turns out to be damaged stays as it was found.
+        try keepLogOnClose()
+        // The VFS needs both, and the first before anything is read.
+        try pragma("locking_mode=EXCLUSIVE")
+        try pragma("synchronous=FULL")
+    }
+
     /// Opens a file that nobody changes, perhaps in a folder that cannot be written: without a lock and
     /// without what a write-ahead log has beside it.
     public convenience init(unchanging path: String) throws(SQLiteError) {
@@ -34,10 +46,12 @@ public final class Connection {
         try self.init(path: path, name: name + "?immutable=1", flags: SQLITE_OPEN_READONLY | SQLITE_OPEN_URI)
     }
 
-    private init(path: String, name: String, flags: Int32) throws(SQLiteError) {
+    private init(
+        path: String, name: String, flags: Int32, vfs: UnsafePointer<CChar>? = nil
+    ) throws(SQLiteError) {
         let flags = flags | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE
         var opened: OpaquePointer?
-        let code = sqlite3_open_v2(name, &opened, flags, nil)
+        let code = sqlite3_open_v2(name, &opened, flags, vfs)
         guard code == SQLITE_OK, let opened else {
             let error = SQLiteError(code, on: opened, operation: "open \(path)")
             // A handle is returned even for most failures and must be closed (sqlite3_open documentation).

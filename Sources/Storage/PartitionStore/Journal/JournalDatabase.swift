@@ -32,18 +32,15 @@ final class JournalDatabase {
         self.path = path
         log = try PreparedLog(path: path + "-wal", step: logStep)
         do {
-            connection = try Connection(path: path, create: false)
-            try connection.pragma("locking_mode=EXCLUSIVE")
+            connection = try Connection(durable: path)
             guard try connection.pragma("journal_mode=WAL") == "wal" else {
                 throw StoreError.io(
                     operation: "turning on the write-ahead log", path: path,
                     reason: "the file system does not support it")
             }
-            try connection.pragma("synchronous=FULL")
             try connection.pragma("secure_delete=OFF")
             try connection.pragma("cache_size=-4096")
             if let pagesMax { try connection.pragma("max_page_count=\(pagesMax)") }
-            try connection.keepLogOnClose()
             let version = Int(try connection.pragma("user_version") ?? "") ?? 0
             guard version == 1 else {
                 if version > 1 { throw StoreError.newerFormat(what: Self.what, found: version, newest: 1) }
