@@ -41,6 +41,7 @@ actor ReplicaLoop {
     var replication: ProcessReplicas?
     /// What the replicas begin with, and the latest time in each; let go of when they do.
     private var logs: [(log: RecoveredLog, time: UInt64)]
+    private var earlyFrames = EarlyFrames()
     private var isRoundPosted = false
     /// Batches on their way to the disk, and since when.
     private var unsynced: [(batch: UInt64, since: Duration)] = []
@@ -118,6 +119,7 @@ actor ReplicaLoop {
         replication = ProcessReplicas(replicas, of: life, times: logs.map(\.time), timeOf: { $0.time })
         logs = []
         follow(map)
+        for (bytes, sender) in earlyFrames.take() { received(bytes, from: sender) }
     }
 
     /// How far a partition's log here is on this disk.
@@ -146,12 +148,16 @@ actor ReplicaLoop {
     }
 
     func received(_ frame: Frame, from peer: MeshPeer) {
-        guard replication != nil else { return }
-        let life = NodeLife(node: peer.node, incarnation: peer.incarnation, store: peer.store)
+        received(
+            frame.payload, from: NodeLife(node: peer.node, incarnation: peer.incarnation, store: peer.store))
+    }
+
+    private func received(_ bytes: [UInt8], from sender: NodeLife) {
+        guard replication != nil else { return earlyFrames.keep(bytes, from: sender) }
         do {
-            replication?.receive(try ReplicationFrame.decode(frame.payload), from: life, now: now)
+            replication?.receive(try ReplicationFrame.decode(bytes), from: sender, now: now)
         } catch {
-            logger.error("node \(peer.node.rawValue) sent records that cannot be read: \(error)")
+            logger.error("node \(sender.node.rawValue) sent records that cannot be read: \(error)")
         }
         finishSoon()
     }

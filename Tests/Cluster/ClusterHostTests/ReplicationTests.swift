@@ -189,6 +189,24 @@ struct ReplicationTests {
         await running.stop()
     }
 
+    @Test("A follower that starts again answers the first probe, which comes before it is registered")
+    func firstProbe() async throws {
+        var settings = ClusterLab.replication
+        // No probe is repeated, and no commit does without the follower.
+        (settings.resendAfterMicros, settings.shrinkAfterMicros) = (600_000_000, 600_000_000)
+        let running = try await cluster(replication: settings)
+        let partition = PartitionID(0)
+        let state = try #require(try await running.settled(3)[partition])
+        let owner = try #require(state.owner)
+        try await running.serves(partition, owner, state.epoch)
+        let before = try await running.write("before", to: partition, at: owner)
+        let follower = Int(try #require(state.inSync.first { $0.node != owner.node }).node.rawValue)
+        await running.members.removeValue(forKey: follower)?.abandon()
+        try await running.start(follower, replication: settings)
+        #expect(try await running.write("after", to: partition, at: owner) == before.next)
+        await running.stop()
+    }
+
     @Test(
         "A node dies and is declared down: its follower goes on with all of it, and it comes back",
         arguments: 1...3)

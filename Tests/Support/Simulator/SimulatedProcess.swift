@@ -14,6 +14,7 @@ final class SimulatedProcess {
     var client: ControlClient
     var controller: Controller
     var replication: ProcessReplicas?
+    var earlyFrames = EarlyFrames()
     var hosts: [PartitionID: SimulatedHost] = [:]
     var life: NodeLife?
     /// The consensus log's writes on their way to the disk.

@@ -31,12 +31,7 @@ extension Simulation {
         case .gossip(let bytes):
             guard !isTurnedAway(line.from, by: line.to), !isTurnedAway(line.to, by: line.from) else { return }
             heard(bytes, line, process)
-        case .replication(let bytes, let life):
-            let frame: ReplicationFrame
-            do { frame = try ReplicationFrame.decode(bytes) } catch {
-                return checker.fail("m\(line.to) cannot read a frame of m\(line.from): \(error)")
-            }
-            process.replication?.receive(frame, from: life, now: now)
+        case .replication(let bytes, let life): replicate(bytes, from: life, line.to, process)
         case .snapshot(let partition, let snapshot, let epoch, _):
             if !install(snapshot, partition, epoch, line.to, process) { events.plan(event, at: now + 500) }
         case .call(let request): call(request, line.to, process)
@@ -47,6 +42,14 @@ extension Simulation {
         case .told(let id, let result): answered(id, result, line.to, process)
         }
         finishRound(line.to)
+    }
+
+    func replicate(_ bytes: [UInt8], from sender: NodeLife, _ index: Int, _ process: SimulatedProcess) {
+        guard process.replication != nil else { return process.earlyFrames.keep(bytes, from: sender) }
+        do { process.replication?.receive(try ReplicationFrame.decode(bytes), from: sender, now: now) } catch
+        {
+            checker.fail("m\(index) cannot read a frame of \(sender): \(error)")
+        }
     }
 
     /// As in the handshake of the mesh, nobody talks to a process whose disk says less than its node's last

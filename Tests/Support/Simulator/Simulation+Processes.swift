@@ -221,6 +221,8 @@ extension Simulation {
             replicas, of: life, times: partitions.map(\.time), timeOf: { $0.time })
         if whole != nil { beginHost(life, index, process) }
         configure(index, process)
+        for (bytes, sender) in process.earlyFrames.take() { replicate(bytes, from: sender, index, process) }
+        finishRound(index)
     }
 
     private var replicationSettings: ReplicationSettings {

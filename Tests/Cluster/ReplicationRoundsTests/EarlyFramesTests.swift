@@ -1,0 +1,18 @@
+import Identifiers
+import ReplicationRounds
+import Testing
+
+@Suite("Frames that come before a process is registered")
+struct EarlyFramesTests {
+    @Test("The last small frames are kept in order, until they are taken")
+    func bounds() {
+        let sender = NodeLife(
+            node: NodeID(rawValue: 1), incarnation: Incarnation(rawValue: 1), store: StoreID(high: 0, low: 1))
+        var early = EarlyFrames()
+        for number in 0...EarlyFrames.countMax { early.keep([UInt8(number)], from: sender) }
+        early.keep([UInt8](repeating: 0, count: EarlyFrames.frameBytesMax + 1), from: sender)
+        #expect(early.take().map(\.bytes) == (1...EarlyFrames.countMax).map { [UInt8($0)] })
+        early.keep([1], from: sender)
+        #expect(early.take().isEmpty)
+    }
+}
