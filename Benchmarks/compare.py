@@ -14,6 +14,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 TOLERANCE = 1.02
+# These only watch nodes in other processes, so the tree's code can measure the nodes of both sides alike.
+WATCHING = ("catchup",)
 
 
 def run(*command, cwd=HERE.parent, **options):
@@ -49,9 +51,10 @@ def build(package):
     return package / ".build/release/bench"
 
 
-def measure(program, section, folder):
+def measure(program, tree_program, section, folder):
     """Times and rates by name. An indented row is named after the row that it belongs to."""
-    run(program, section, cwd=folder)
+    environment = os.environ | {"BENCH_NODE_PROGRAM": str(program)}
+    run(tree_program if section in WATCHING else program, section, cwd=folder, env=environment)
     rows, heading = {}, ""
     for figure in json.loads((folder / "results/bench.json").read_text()):
         name, unit = figure["name"], figure["unit"]
@@ -136,7 +139,7 @@ def main():
         while len(pairs) < arguments.pairs:
             pair = [None, None]
             for side in (1, 0) if len(pairs) % 2 else (0, 1):
-                pair[side] = measure(programs[side], section, folder)
+                pair[side] = measure(programs[side], program, section, folder)
             pairs.append(pair)
             file.write_text(json.dumps(pairs))
         verdicts += report(pairs)

@@ -19,7 +19,8 @@ final class BenchCluster {
 
         func start(journalBytesMax: Int? = nil) throws {
             let process = Process()
-            process.executableURL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
+            let program = ProcessInfo.processInfo.environment["BENCH_NODE_PROGRAM"] ?? "/proc/self/exe"
+            process.executableURL = URL(fileURLWithPath: program).resolvingSymlinksInPath()
             process.arguments =
                 ["node", directory, String(port), String(meshPort)]
                 + (journalBytesMax.map { [String($0)] } ?? [])

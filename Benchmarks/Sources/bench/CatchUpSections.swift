@@ -22,6 +22,7 @@ extension Sections {
         try BenchCluster.wait("the operator's command") {
             (try? owner.administer("down", #"{"node":\#(node)}"#)) != nil
         }
+        let declaredDown = ContinuousClock.now
         try BenchCluster.wait("owners of everything") {
             try owner.administer("describe")["partitionsWithoutOwner"] as? Int == 0
         }
@@ -29,6 +30,9 @@ extension Sections {
         _ = try owner.ask(.fill(prefix: "b", count: bytes / size, bytes: size))
         // The tables have it, too, before whole partitions are asked for.
         Thread.sleep(forTimeInterval: 3)
+        // For ten seconds (`awaitTicks`) the planner expects a node back and copies nothing to a new one. The
+        // rest of that time would count against a node that was filled sooner.
+        if losesDisk { Thread.sleep(forTimeInterval: max(0, 10 - (.now - declaredDown).inSeconds)) }
         let disk = try RawDisk.stream(in: cluster.directory, bytes: min(bytes, 1 << 30))
         let before = try owner.figures()
         let began = ContinuousClock.now
