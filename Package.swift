@@ -300,6 +300,7 @@ let package = Package(
         supportingProgram("apus-proxy", ["FaultProxy"]),
 
         support("TestAids", []),
+        support("CuttingProxy", nio),
 
         // Actors for tests
         support("FakeActors", ["ClientProtocol"]),
@@ -377,7 +378,9 @@ let package = Package(
         tests("SimulationTests", in: "Cluster", ["Simulator", "Linearizability", "MembershipCore"]),
 
         tests(of: "ApusTesting", in: "API", ["Apus", "ApusClient", "ClientProtocol", "ClientRouting"]),
-        tests(of: "ApusClient", in: "API", ["ClientGateway", "ClientProtocol", "FakeActors", logging] + nio),
+        tests(
+            of: "ApusClient", in: "API",
+            ["ClientGateway", "ClientProtocol", "CuttingProxy", "FakeActors", logging] + nio),
         tests(
             of: "ApusHTTP", in: "API",
             [
@@ -390,7 +393,8 @@ let package = Package(
             [
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
-                "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", logging, arguments,
+                "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy", logging,
+                arguments,
             ] + nio),
         tests("ReadmeTests", in: "API", ["Apus", "ApusHTTP", "ApusNode", "ApusClient", "ApusTesting"]),
 

@@ -35,21 +35,21 @@ extension KindReference {
         let steering = Steering(command, by: person)
         let statuses = status.isEmpty ? steering.usualStatuses : try status.map(ActorFilter.status)
         let kind = try kind.get()
-        var path = "/actors?kind=\(kind.name)&fields=run" + statuses.map { "&status=\($0)" }.joined()
-        if let older { path += "&older=\(UInt32(clamping: older.components.seconds))s" }
-        var (report, after) = (SteeringReport(), "")
-        while true {
-            // An address for a query: its percent signs are escaped once more.
-            let document = try await connection.get(path + "&after=" + after.replacing("%", with: "%25"))
-            let page = try JSONDecoder().decode(ListPage.self, from: Data(document))
-            // An earlier node ignores the filters that it does not know.
+        var report = SteeringReport()
+        var next: String? = ""
+        while let after = next {
+            let path = ActorsPath(
+                kind: kind.name, statuses: statuses,
+                olderSeconds: older.map { UInt32(clamping: $0.components.seconds) }, fields: "run",
+                after: after)
+            let document = try await connection.get(path.description)
+            let page = try JSONDecoder().decode(RunsDocument<ListedRun>.self, from: Data(document))
             guard older == nil || page.olderSeconds != nil else {
                 throw ActorError.badRequest(
                     "the node is of an earlier release, and cannot pick runs by their age")
             }
             for actor in page.actors {
-                let address = ActorAddress(kind: kind, key: try ActorKey(actor.key))
-                after = address.description
+                let address = try actor.address
                 guard statuses.isEmpty || statuses.contains(actor.run?.status ?? "") else { continue }
                 do throws(ClientError) {
                     let outcome = try await connection.steer(address, steering)
@@ -61,27 +61,15 @@ extension KindReference {
                     progress(address.key, .failure(refusal))
                 }
             }
-            guard page.more else { return report }
-            after = page.next ?? after
+            next = try page.following
         }
+        return report
     }
 }
 
-private struct ListPage: Decodable {
-    struct Actor: Decodable {
-        struct Run: Decodable { var status: String }
-        var key: [String]
-        var run: Run?
-    }
-    var actors: [Actor]
-    var more: Bool
-    var next: String?
-    var olderSeconds: UInt64?
-}
+private struct ListedRun: Decodable { var status: String }
 
 extension ApusConnection {
-    private struct Refusal: Decodable { var error: ActorError }
-
     /// Asks the nodes in turn until one has an answer that stands, within the time of a call.
     fileprivate func get(_ path: String) async throws -> [UInt8] {
         let deadline = ContinuousClock.now + configuration.timeout
@@ -95,7 +83,9 @@ extension ApusConnection {
             )
             .send(.GET, path, timeout: configuration.timeout / 3)
             if let reply, reply.isSuccess { return reply.body }
-            let error = reply.flatMap { try? JSONDecoder().decode(Refusal.self, from: Data($0.body)) }?.error
+            let error = reply.flatMap {
+                try? JSONDecoder().decode(RefusalDocument.self, from: Data($0.body))
+            }?.error
             if let error, !error.mayPass { throw error }
             // A proxy answers for a node that is away with 5xx.
             if let reply, error == nil, reply.status < 500 { throw ClientError.unexpectedReply }

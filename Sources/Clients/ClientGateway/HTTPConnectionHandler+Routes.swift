@@ -94,8 +94,8 @@ extension HTTPConnectionHandler {
         let (pass, from) = (exchange.pass, address)
         fetch { [gateway, filter] (_) throws(ActorError) in
             try gateway.admit(steering, of: kind, showing: pass, from: from)
-            let page = try await gateway.list(kind: kind, after: after, limit: limit, filter)
-            return try await gateway.give(steering, toAllOf: page, as: identity, showing: pass, from: from)
+            let page = try await gateway.pick(kind: kind, after: after, limit: limit, filter)
+            return await gateway.give(steering, toAllOf: page, as: identity, showing: pass, from: from)
         }
     }
 

@@ -63,46 +63,31 @@ public struct ActorFilter: Hashable, Sendable {
         (self.statuses, self.fields) = (statuses, fields)
     }
 
-    /// The actors of a page that fit, as a page, whose member `next` says where the next one begins.
+    /// The actors of a page that fit, as a page that says where the next one begins.
     /// - Parameters:
     ///   - limit: how many, at the most.
     ///   - now: microseconds since 1970.
-    public func pick(from page: Payload, limit: Int, now: UInt64) throws(ActorError) -> Payload {
+    package func pick(from document: Payload, limit: Int, now: UInt64) throws(ActorError) -> ActorPage {
         // Times are written at one length, so their texts sort as they do.
         let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
             JSONText.text(ofTime: now - min(now / 1_000_000, $0) * 1_000_000) ?? ""
         }
-        let bytes = page.bytes
-        guard let members = try? JSONSlice.members(of: bytes.span), let list = members["actors"],
-            let places = try? JSONScanner.elements(bytes.span, in: list.place)
-        else { throw .internalError }
-        var hasMore = members["more"]?.boolean(in: bytes.span) ?? false
-        var found: [Payload] = []
+        guard let page = try? ActorPage(document) else { throw .internalError }
+        var found = ActorPage()
+        found.olderSeconds = olderSeconds
+        var rest = page.actors[...]
         var last: ActorAddress?
-        for (index, place) in places.enumerated() {
-            let actor = JSONSlice(place: place).payload(in: bytes.span)
-            let facts = try Self.facts(of: actor)
-            last = facts.address
-            let isOldEnough = latest.map { latest in facts.since.map { $0 <= latest } ?? false } ?? true
-            if isOldEnough, statuses.isEmpty || facts.status.map(statuses.contains) ?? false {
-                found.append(try cut(actor))
-            }
-            if found.count == limit {
-                hasMore = hasMore || index + 1 < places.count
-                break
+        while found.actors.count < limit, let (address, actor) = rest.popFirst() {
+            last = address
+            let run = Self.run(of: actor)
+            let isOldEnough = latest.map { latest in run.since.map { $0 <= latest } ?? false } ?? true
+            if isOldEnough, statuses.isEmpty || run.status.map(statuses.contains) ?? false {
+                found.actors.append((address, try cut(actor)))
             }
         }
-        var json = JSONText()
-        json.object { json in
-            json.member("actors") { json in
-                json.array { json in for actor in found { json.element { $0.raw(actor.bytes) } } }
-            }
-            json.member("more") { $0.raw(hasMore ? "true" : "false") }
-            if hasMore, let last { json.member("next") { $0.string(last.description) } }
-            // Earlier nodes ignore an age; by this a client knows that the page obeys it.
-            if let olderSeconds { json.member("olderSeconds") { $0.raw("\(olderSeconds)") } }
-        }
-        return Payload(json.bytes)
+        found.hasMore = page.hasMore || !rest.isEmpty
+        found.next = found.hasMore ? last : nil
+        return found
     }
 
     private func cut(_ actor: Payload) throws(ActorError) -> Payload {
@@ -119,18 +104,11 @@ public struct ActorFilter: Hashable, Sendable {
         return Payload(json.bytes)
     }
 
-    private static func facts(
-        of actor: Payload
-    ) throws(ActorError) -> (address: ActorAddress, status: String?, since: String?) {
+    private static func run(of actor: Payload) -> (status: String?, since: String?) {
         let bytes = actor.bytes
-        guard let members = try? JSONSlice.members(of: bytes.span),
-            let kind = members["kind"]?.string(in: bytes.span).flatMap({ try? ActorKind($0) }),
-            let key = members["key"]?.strings(in: bytes.span).flatMap({ try? ActorKey($0) })
-        else { throw .internalError }
-        let address = ActorAddress(kind: kind, key: key)
-        guard let run = members["run"]?.payload(in: bytes.span).bytes,
+        guard let run = (try? JSONSlice.members(of: bytes.span))?["run"]?.payload(in: bytes.span).bytes,
             let facts = try? JSONSlice.members(of: run.span)
-        else { return (address, nil, nil) }
-        return (address, facts["status"]?.string(in: run.span), facts["since"]?.string(in: run.span))
+        else { return (nil, nil) }
+        return (facts["status"]?.string(in: run.span), facts["since"]?.string(in: run.span))
     }
 }

@@ -4,9 +4,14 @@ import Identifiers
 package struct ActorPage {
     package var actors: [(address: ActorAddress, description: Payload)] = []
     package var hasMore = false
+    /// What the next page follows, on a page that a filter has picked: it may come after the last actor.
+    package var next: ActorAddress?
+    /// The age that the filter has obeyed; earlier nodes ignore one.
+    package var olderSeconds: UInt64?
 
     package init() {}
 
+    /// Reads a page of a host, which has neither `next` nor an age.
     /// - Throws: for what no host writes.
     package init(_ document: Payload) throws {
         let bytes = document.bytes
@@ -49,6 +54,8 @@ package struct ActorPage {
                 }
             }
             json.member("more") { $0.raw(hasMore ? "true" : "false") }
+            if let next { json.member("next") { $0.string(next.description) } }
+            if let olderSeconds { json.member("olderSeconds") { $0.raw("\(olderSeconds)") } }
         }
         return Payload(json.bytes)
     }

@@ -1,5 +1,6 @@
 import ClientGateway
 import ClientProtocol
+import CuttingProxy
 import FakeActors
 import Identifiers
 import Logging

@@ -3,6 +3,7 @@ import ApusClient
 import ApusNode
 import ArgumentParser
 import ClientProtocol
+import CuttingProxy
 import Foundation
 import HTTPCalls
 import Identifiers
@@ -88,6 +89,48 @@ struct SteeringManyTests {
         }
     }
 
+    @Test("apus repeats a restart whose answer is lost, and the run restarts once")
+    func lostAnswerOfCommand() async throws {
+        try await withDepot(1) { client, node in
+            let proxy = try await CuttingProxy.start(to: node.location.port)
+            let parcel = client.parcel("p/0 100%")
+            proxy.swallowReplies()
+            async let typed: Void = Self.apus(
+                "runs", "restart", "parcel", "p/0 100%", "--node", "http://127.0.0.1:\(proxy.port)")
+            #expect(try await eventually { try await parcel.snapshot().run?.steering != nil })
+            proxy.cut()
+            try await typed
+            #expect(try await parcel.snapshot().run?.steering?.map(\.command) == ["restart"])
+            try await proxy.stop()
+        }
+    }
+
+    @Test("The Swift client loses an answer among many, and each run restarts once")
+    func lostAnswerOfClient() async throws {
+        try await withDepot(3) { direct, node in
+            let proxy = try await CuttingProxy.start(to: node.location.port)
+            let client = try Client(Depot.self, node: "http://127.0.0.1:\(proxy.port)")
+            async let report = client.parcel.steer(.restart(input: nil), status: ["waiting"]) { key, _ in
+                if key.parts == ["p/0 100%"] { proxy.swallowReplies() }
+            }
+            #expect(
+                try await eventually { try await direct.parcel("p/1 100%").snapshot().run?.steering != nil })
+            proxy.cut()
+            #expect(try await report.changed == 3)
+            for number in 0..<3 {
+                let run = try await direct.parcel("p/\(number) 100%").snapshot().run
+                #expect(run?.steering?.map(\.command) == ["restart"])
+            }
+            await client.close()
+            try await proxy.stop()
+        }
+    }
+
+    private static func apus(_ arguments: String...) async throws {
+        var command = try #require(try OperatorCommand.parseAsRoot(arguments) as? any AsyncParsableCommand)
+        try await command.run()
+    }
+
     @Test("A filter that is misspelt or missing reaches nobody")
     func refusals() async throws {
         try await withDepot(1) { client, node in
@@ -110,10 +153,7 @@ struct SteeringManyTests {
         try await withDepot(2) { _, node in
             let file = NSTemporaryDirectory() + "apus-\(UUID()).jsonl"
             defer { try? FileManager.default.removeItem(atPath: file) }
-            var command = try #require(
-                try OperatorCommand.parseAsRoot(["runs", "save", file, "--node", "\(node.location)"])
-                    as? any AsyncParsableCommand)
-            try await command.run()
+            try await Self.apus("runs", "save", file, "--node", "\(node.location)")
             #expect(try await ApusNode.misfits(of: Depot(), file: file).isEmpty)
             let other = Depot(parcel: Parcel(firstStep: "measure"))
             #expect(try await ApusNode.misfits(of: other, file: file).count == 2)

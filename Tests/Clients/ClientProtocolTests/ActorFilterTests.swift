@@ -23,7 +23,7 @@ struct ActorFilterTests {
     func fields(_ status: String, _ fields: String, _ expected: String) throws {
         let filter = ActorFilter(
             statuses: status.isEmpty ? [] : [status], fields: Set(try ActorFilter.fields(fields)))
-        #expect(try filter.pick(from: Self.page, limit: 10, now: 0).text == expected)
+        #expect(try filter.pick(from: Self.page, limit: 10, now: 0).document.text == expected)
     }
 
     @Test(arguments: [("0s", "a b"), ("1m", "a b"), ("61s", "a"), ("1H", "a"), ("2h", ""), ("99999d", "")])
@@ -31,11 +31,12 @@ struct ActorFilterTests {
         let page = Payload(
             """
             {"actors":[{"kind":"o","key":["a"],"run":{"status":"failed","since":"1970-01-01T01:00:00.000Z"}},
-            {"kind":"o","key":["b"],"run":{"status":"failed","since":"1970-01-01T01:59:00.000Z"}}]}
+            {"kind":"o","key":["b"],"run":{"status":"failed","since":"1970-01-01T01:59:00.000Z"}}],
+            "more":false}
             """)
         var filter = ActorFilter()
         filter.olderSeconds = ActorFilter.seconds(ofAge: age)
-        let found = try ActorPage(filter.pick(from: page, limit: 10, now: 7_200_000_000)).actors
+        let found = try filter.pick(from: page, limit: 10, now: 7_200_000_000).actors
         #expect(found.flatMap(\.address.key.parts).joined(separator: " ") == keys)
     }
 

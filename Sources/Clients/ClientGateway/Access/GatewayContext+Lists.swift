@@ -7,9 +7,15 @@ extension GatewayContext {
     func list(
         kind: String?, after: ActorAddress?, limit: Int, _ filter: ActorFilter
     ) async throws(ActorError) -> Payload {
+        if filter == ActorFilter() { return try await service.list(kind: kind, after: after, limit: limit) }
+        return try await pick(kind: kind, after: after, limit: limit, filter).document
+    }
+
+    func pick(
+        kind: String?, after: ActorAddress?, limit: Int, _ filter: ActorFilter
+    ) async throws(ActorError) -> ActorPage {
         let looksAt = filter.leavesOut ? ActorFilter.lookedAtMax : limit
         let page = try await service.list(kind: kind, after: after, limit: looksAt)
-        guard filter != ActorFilter() else { return page }
         return try filter.pick(from: page, limit: limit, now: service.virtualTime ?? AuditTrail.now)
     }
 
@@ -32,12 +38,12 @@ extension GatewayContext {
     /// - Parameter identity: each actor recognises a repetition by it.
     /// - Returns: the page, with what came of the command at each actor.
     func give(
-        _ steering: Steering, toAllOf page: Payload, as identity: RequestIdentity?, showing pass: AccessPass,
+        _ steering: Steering, toAllOf page: ActorPage, as identity: RequestIdentity?,
+        showing pass: AccessPass,
         from address: String
-    ) async throws(ActorError) -> Payload {
+    ) async -> Payload {
         var results: [(ActorAddress, Result<SteeringOutcome, ActorError>)] = []
-        guard let actors = try? ActorPage(page).actors else { throw .internalError }
-        for (actor, _) in actors {
+        for (actor, _) in page.actors {
             let request = ActorRequest(target: actor, operation: .steer(steering), identity: identity)
             let reply: Result<ActorReply, ActorError> = await withUnsafeContinuation { continuation in
                 do throws(ActorError) {
@@ -48,8 +54,6 @@ extension GatewayContext {
             }
             results.append((actor, reply.flatMap(Self.outcome)))
         }
-        let bytes = page.bytes
-        let next = (try? JSONSlice.members(of: bytes.span))?["next"]?.string(in: bytes.span)
         var json = JSONText()
         json.object { json in
             json.member("actors") { json in
@@ -57,8 +61,8 @@ extension GatewayContext {
                     for (actor, result) in results { json.element { Self.write(actor, result, &$0) } }
                 }
             }
-            json.member("more") { $0.raw("\(next != nil)") }
-            if let next { json.member("next") { $0.string(next) } }
+            json.member("more") { $0.raw("\(page.hasMore)") }
+            if let next = page.next { json.member("next") { $0.string(next.description) } }
         }
         return Payload(json.bytes)
     }

@@ -141,8 +141,7 @@ package struct NodeConnection: Sendable {
         }
         contact.wasMade.store(true, ordering: .relaxed)
         if reply.isSuccess { return reply.body }
-        struct Refusal: Decodable { var error: ActorError }
-        if let refusal = try? JSONDecoder().decode(Refusal.self, from: Data(reply.body)) {
+        if let refusal = try? JSONDecoder().decode(RefusalDocument.self, from: Data(reply.body)) {
             throw .refused(refusal.error)
         }
         throw .foreign(location, "\(path) answered with status \(reply.status)")

@@ -4,7 +4,7 @@ import Synchronization
 
 /// A TCP proxy on the loopback that can swallow a node's replies and cut every connection. Where a node says
 /// `"spoilt"`, it says something that is no JSON.
-final class CuttingProxy: Sendable {
+package final class CuttingProxy: Sendable {
     private struct State {
         var channels: [any Channel] = []
         /// Connections belong to the generation in which they were made; a cut begins a new one.
@@ -15,9 +15,9 @@ final class CuttingProxy: Sendable {
     private let state = Mutex(State())
     private let server = Mutex<(any Channel)?>(nil)
 
-    var port: Int { server.withLock { $0?.localAddress?.port ?? 0 } }
+    package var port: Int { server.withLock { $0?.localAddress?.port ?? 0 } }
 
-    static func start(to port: Int) async throws -> CuttingProxy {
+    package static func start(to port: Int) async throws -> CuttingProxy {
         let proxy = CuttingProxy()
         let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelOption(.autoRead, value: false)
@@ -49,10 +49,10 @@ final class CuttingProxy: Sendable {
     }
 
     /// From now on no reply comes through the connections that there are.
-    func swallowReplies() { state.withLock { $0.swallowedGeneration = $0.generation } }
+    package func swallowReplies() { state.withLock { $0.swallowedGeneration = $0.generation } }
 
     /// Cuts all connections; later ones work.
-    func cut() {
+    package func cut() {
         let channels = state.withLock { state in
             defer { state.channels = [] }
             state.generation += 1
@@ -61,7 +61,7 @@ final class CuttingProxy: Sendable {
         for channel in channels { channel.close(promise: nil) }
     }
 
-    func stop() async throws {
+    package func stop() async throws {
         cut()
         try await server.withLock { $0 }?.close()
     }

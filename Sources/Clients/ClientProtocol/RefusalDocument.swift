@@ -1,0 +1,4 @@
+/// The body with which a node refuses a request over HTTP.
+package struct RefusalDocument: Decodable {
+    package var error: ActorError
+}
