@@ -272,7 +272,7 @@ final class SharedHosts: ActorService {
         var pages: [ActorPage] = []
         for host in hosts {
             let document = try await host.list(kind: kind, after: after, limit: limit)
-            do { pages.append(try ActorPage(document)) } catch { throw .internalError }
+            pages.append(try ActorPage(document))
         }
         return ActorPage(merging: pages, limit: limit).document
     }

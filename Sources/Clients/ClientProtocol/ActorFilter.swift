@@ -72,43 +72,28 @@ public struct ActorFilter: Hashable, Sendable {
         let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
             JSONText.text(ofTime: now - min(now / 1_000_000, $0) * 1_000_000) ?? ""
         }
-        guard let page = try? ActorPage(document) else { throw .internalError }
+        let shown = ["kind", "key"] + Self.fieldNames.filter(fields.contains)
+        let page = try ActorPage.split(document)
         var found = ActorPage()
         found.olderSeconds = olderSeconds
-        var rest = page.actors[...]
-        var last: ActorAddress?
-        while found.actors.count < limit, let (address, actor) = rest.popFirst() {
-            last = address
-            let run = Self.run(of: actor)
-            let isOldEnough = latest.map { latest in run.since.map { $0 <= latest } ?? false } ?? true
-            if isOldEnough, statuses.isEmpty || run.status.map(statuses.contains) ?? false {
-                found.actors.append((address, try cut(actor)))
-            }
+        var rest = page.descriptions[...]
+        var last: ListedActor?
+        while found.actors.count < limit, let description = rest.popFirst() {
+            let actor = try ListedActor(description)
+            last = actor
+            guard !leavesOut || fits(actor, latest: latest) else { continue }
+            found.actors.append((try actor.address, fields.isEmpty ? description : actor.cut(to: shown)))
         }
         found.hasMore = page.hasMore || !rest.isEmpty
-        found.next = found.hasMore ? last : nil
+        if found.hasMore { found.next = try last?.address }
         return found
     }
 
-    private func cut(_ actor: Payload) throws(ActorError) -> Payload {
-        guard !fields.isEmpty else { return actor }
-        let bytes = actor.bytes
-        guard let members = try? JSONSlice.members(of: bytes.span) else { throw .internalError }
-        var json = JSONText()
-        json.object { json in
-            for name in ["kind", "key"] + Self.fieldNames.filter(fields.contains) {
-                guard let member = members[name]?.payload(in: bytes.span) else { continue }
-                json.member(name) { $0.raw(member.bytes) }
-            }
-        }
-        return Payload(json.bytes)
-    }
-
-    private static func run(of actor: Payload) -> (status: String?, since: String?) {
-        let bytes = actor.bytes
-        guard let run = (try? JSONSlice.members(of: bytes.span))?["run"]?.payload(in: bytes.span).bytes,
-            let facts = try? JSONSlice.members(of: run.span)
-        else { return (nil, nil) }
-        return (facts["status"]?.string(in: run.span), facts["since"]?.string(in: run.span))
+    /// - Parameter latest: the time since which its run must have had its status.
+    private func fits(_ actor: ListedActor, latest: String?) -> Bool {
+        let run = actor.run
+        guard statuses.isEmpty || run.status.map(statuses.contains) == true else { return false }
+        guard let latest else { return true }
+        return run.since.map { $0 <= latest } ?? false
     }
 }

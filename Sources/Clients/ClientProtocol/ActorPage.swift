@@ -12,27 +12,23 @@ package struct ActorPage {
     package init() {}
 
     /// Reads a page of a host, which has neither `next` nor an age.
-    /// - Throws: for what no host writes.
-    package init(_ document: Payload) throws {
-        let bytes = document.bytes
-        let members = try JSONSlice.members(of: bytes.span)
-        guard let list = members["actors"], let more = members["more"]?.boolean(in: bytes.span) else {
-            throw ActorError.internalError
-        }
-        hasMore = more
-        for place in try JSONScanner.elements(bytes.span, in: list.place) {
-            let description = JSONSlice(place: place).payload(in: bytes.span)
-            actors.append((try Self.address(description), description))
+    /// - Throws: `internalError` for what no host writes.
+    package init(_ document: Payload) throws(ActorError) {
+        let page = try Self.split(document)
+        hasMore = page.hasMore
+        for description in page.descriptions {
+            actors.append((try ListedActor(description).address, description))
         }
     }
 
-    private static func address(_ description: Payload) throws -> ActorAddress {
-        let bytes = description.bytes
-        let members = try JSONSlice.members(of: bytes.span)
-        guard let kind = members["kind"]?.string(in: bytes.span),
-            let key = members["key"]?.strings(in: bytes.span)
-        else { throw ActorError.internalError }
-        return ActorAddress(kind: try ActorKind(kind), key: try ActorKey(key))
+    /// The parts of a host's page; the descriptions are not taken apart.
+    static func split(_ document: Payload) throws(ActorError) -> (descriptions: [Payload], hasMore: Bool) {
+        let bytes = document.bytes
+        guard let members = try? JSONSlice.members(of: bytes.span), let list = members["actors"],
+            let hasMore = members["more"]?.boolean(in: bytes.span),
+            let places = try? JSONScanner.elements(bytes.span, in: list.place)
+        else { throw .internalError }
+        return (places.map { JSONSlice(place: $0).payload(in: bytes.span) }, hasMore)
     }
 
     /// The first actors of several pages that have no actor in common.

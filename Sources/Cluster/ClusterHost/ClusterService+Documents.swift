@@ -36,7 +36,7 @@ extension ClusterService {
                     node == me
                     ? try await local.list(kind: kind, after: after, limit: limit)
                     : try await list(at: node, kind: kind, after: after, limit: limit)
-                do { pages.append(try ActorPage(document)) } catch { throw .internalError }
+                pages.append(try ActorPage(document))
             }
             if try ownership() == epochs { return ActorPage(merging: pages, limit: limit).document }
         }

@@ -25,6 +25,14 @@ struct CommandLineTests {
     func agesHaveAUnit(_ text: String, _ seconds: Double) { #expect(Age(argument: text)?.seconds == seconds) }
 
     @Test(arguments: [
+        ("1m", 40, true), ("1m", 41, false), ("1m", nil, false), ("0s", nil, true), ("0s", 101, true),
+    ])
+    func anAgeOfZeroFitsEveryActor(_ text: String, _ since: Double?, _ fits: Bool) throws {
+        let age = try #require(Age(argument: text))
+        #expect(age.isReached(since: since.map(Instant.init(seconds:)), now: Instant(seconds: 100)) == fits)
+    }
+
+    @Test(arguments: [
         ["status"], ["status", "--json", "--node", "http://127.0.0.1:1"], ["actors", "list"],
         ["actors", "list", "--kind", "order", "--limit", "1000", "--after", "order/a%2Fb/c"],
         ["actors", "show", "order", "a", "b"], ["runs", "show", "order", "o-1", "--json"],

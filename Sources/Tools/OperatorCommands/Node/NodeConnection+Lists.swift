@@ -16,8 +16,7 @@ extension NodeConnection {
             let page: RunsDocument<RunDocument> = try decode(from: await insist(.GET, path.description))
             for actor in page.actors {
                 isNone = false
-                // A run has the age that it had when the page was made.
-                guard actor.run.map({ max(0, .now - $0.since) }) ?? 0 >= older?.seconds ?? 0 else { continue }
+                if let older, !older.isReached(since: actor.run?.since, now: .now) { continue }
                 do {
                     try await body(actor.address, actor.run)
                 } catch OperatorFailure.refused(let error)
