@@ -41,14 +41,11 @@ final class ConsensusDatabase {
         let mode: String?
         let version: Int
         do throws(SQLiteError) {
-            connection = try Connection(path: path, create: false)
-            try connection.pragma("locking_mode=EXCLUSIVE")
+            connection = try Connection(durable: path)
             mode = try connection.pragma("journal_mode=WAL")
-            try connection.pragma("synchronous=FULL")
             try connection.pragma("secure_delete=OFF")
             try connection.pragma("cache_size=-4096")
             if let pagesMax { try connection.pragma("max_page_count=\(pagesMax)") }
-            try connection.keepLogOnClose()
             version = Int(try connection.pragma("user_version") ?? "") ?? 0
         } catch {
             throw ConsensusStoreError(error, path: path)

@@ -160,6 +160,17 @@ import TimeAndChance
         #expect(!isOpen, "\(sql)")
     }
 
+    @Test func `A file whose schema is damaged is reported, and keeps its log`() throws {
+        let disk = try fill()
+        scratch.copy("data", to: "crash")
+        try Connection(durable: scratch.sub("crash/control.db")).execute(
+            "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql = 'CREATE TABLE t('")
+        let log = scratch.bytes("crash/control.db-wal")
+        let isOpen = open(disk, "a damaged schema")
+        #expect(!isOpen)
+        #expect(FileManager.default.contents(atPath: scratch.sub("crash/control.db-wal")) == Data(log))
+    }
+
     /// A page that never reached the disk holds what was right once: all its checksums fit.
     @Test func `A record of an earlier moment is reported`() throws {
         let disk = try fill()
