@@ -45,11 +45,12 @@ extension Simulation {
     }
 
     func replicate(_ bytes: [UInt8], from sender: NodeLife, _ index: Int, _ process: SimulatedProcess) {
-        guard process.replication != nil else { return process.earlyFrames.keep(bytes, from: sender) }
-        do { process.replication?.receive(try ReplicationFrame.decode(bytes), from: sender, now: now) } catch
-        {
-            checker.fail("m\(index) cannot read a frame of \(sender): \(error)")
+        let frame: ReplicationFrame
+        do { frame = try ReplicationFrame.decode(bytes) } catch {
+            return checker.fail("m\(index) cannot read a frame of \(sender): \(error)")
         }
+        guard process.replication != nil else { return process.earlyFrames.keep(bytes, from: sender) }
+        process.replication?.receive(frame, from: sender, now: now)
     }
 
     /// As in the handshake of the mesh, nobody talks to a process whose disk says less than its node's last

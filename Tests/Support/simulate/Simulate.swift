@@ -1,4 +1,5 @@
 import ArgumentParser
+import Dispatch
 import Simulator
 
 /// The program `simulate`.
@@ -43,6 +44,8 @@ struct Simulate: ParsableCommand {
     var faults: String?
     @Option(help: "Ends the faulty phase after so many virtual milliseconds.") var faultyMillis: UInt64?
     @Flag(help: "Goes on after a violation, and names all seeds that fail.") var keepGoing = false
+    @Option(help: "Ends the program when a seed takes longer in real time: its code probably spins.")
+    var patienceSeconds: UInt32 = 300
     @Flag(help: "Measures the failure detector in place of running clusters.") var gossip = false
     @Option(
         help: ArgumentHelp(
@@ -61,6 +64,7 @@ struct Simulate: ParsableCommand {
         if let machines, !(1...9 ~= machines) { throw ValidationError("1 to 9 machines") }
         if let copies, !(1...5 ~= copies) { throw ValidationError("1 to 5 copies") }
         if let minutes, !(minutes > 0) { throw ValidationError("--minutes must be positive") }
+        if patienceSeconds == 0 { throw ValidationError("--patience-seconds must be positive") }
         if let without, !SimulationSettings.ruleNames.contains(where: { $0 == without }) {
             throw ValidationError("--without knows \(SimulationSettings.ruleNames.joined(separator: ", "))")
         }
@@ -120,11 +124,25 @@ struct Simulate: ParsableCommand {
         return settings
     }
 
+    /// Virtual time stands still while simulated code spins, so only real time can show it.
+    private func runWatched(_ settings: SimulationSettings) throws(Violation) -> SimulationReport {
+        let timer = DispatchSource.makeTimerSource()
+        timer.schedule(deadline: .now() + .seconds(Int(patienceSeconds)))
+        timer.setEventHandler { [self] in
+            print("seed \(settings.seed): it has not ended after \(patienceSeconds) s of real time")
+            print("To repeat it: \(settings.command(machines: machines, copies: copies))")
+            Self.exit(withError: ExitCode(1))
+        }
+        timer.activate()
+        defer { timer.cancel() }
+        return try Simulation.run(settings)
+    }
+
     private func runOne(_ seed: UInt64) throws {
         var settings = settings(seed)
         settings.traces = true
         do {
-            let report = try Simulation.run(settings)
+            let report = try runWatched(settings)
             for line in report.trace { print(line) }
             print(settings.plan)
             print(
@@ -145,7 +163,7 @@ struct Simulate: ParsableCommand {
         var failed: [UInt64] = []
         let end = minutes.map { ContinuousClock.now + .seconds($0 * 60) }
         while end.map({ ContinuousClock.now < $0 }) ?? (seed - from < seeds ?? 1_000) {
-            do { progress.add(try Simulation.run(settings(seed))) } catch {
+            do { progress.add(try runWatched(settings(seed))) } catch {
                 progress.clear()
                 guard keepGoing else {
                     progress.printSummary()
