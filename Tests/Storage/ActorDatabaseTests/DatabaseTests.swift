@@ -28,6 +28,13 @@ struct DatabaseTests {
         return try database.query(type, sql)
     }
 
+    @Test("Statements that differ only in how an accent is encoded are two statements, as in SQLite")
+    func equivalentTexts() throws {
+        let database = ActorDatabase(source: table)
+        #expect(try read(String.self, "SELECT hex('\u{E9}')", from: database) == ["C3A9"])
+        #expect(try read(String.self, "SELECT hex('e\u{301}')", from: database) == ["65CC81"])
+    }
+
     @Test("A commit gives out what changed, and another object reads it from the pages")
     func commitAndReopen() throws {
         let database = ActorDatabase(source: table)

@@ -32,6 +32,13 @@ final class DatabaseConnection {
     private struct StatementKey: Hashable {
         var sql: String
         var isPrivileged: Bool
+
+        /// By bytes, as SQLite reads it: to Swift, "é" and "e" with a combining accent are the same text.
+        static func == (left: Self, right: Self) -> Bool {
+            var (one, other) = (left.sql, right.sql)
+            return left.isPrivileged == right.isPrivileged
+                && one.withUTF8 { one in other.withUTF8 { one.elementsEqual($0) } }
+        }
     }
 
     init(
