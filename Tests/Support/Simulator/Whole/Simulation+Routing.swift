@@ -12,6 +12,8 @@ extension Simulation {
             .prefix(index.isMultiple(of: 2) ? 1 : machines.count)
             .compactMap { NodeAddress(clientAddress($0)) }
         var routing = RoutingCore.Settings()
+        // Plans break connections more often than a client tries, and the checks need each call's outcome.
+        routing.lossesMax = .max
         // Some look at the map seldom, and hear from nodes that are no owners any more who is.
         if index % 3 == 2 { (routing.mapWait, routing.mapPause) = (.zero, .seconds(10)) }
         var router = RoutingCore(
