@@ -24,7 +24,7 @@ struct Simulate: ParsableCommand {
             --gossip breaks nothing that was promised; it measures how soon a lost node is noticed, how \
             often a sound one is called unreachable, and what that costs. It takes some minutes.
 
-            Exits with 1 if a promise was broken, after printing the command that repeats it.
+            Exits with 1 if a promise was broken or a seed spins, after printing the command that repeats it.
             """)
 
     @Option(help: "Runs this seed only, and prints what happened in it.") var seed: UInt64?
@@ -44,7 +44,8 @@ struct Simulate: ParsableCommand {
     var faults: String?
     @Option(help: "Ends the faulty phase after so many virtual milliseconds.") var faultyMillis: UInt64?
     @Flag(help: "Goes on after a violation, and names all seeds that fail.") var keepGoing = false
-    @Option(help: "Ends the program when a seed takes longer in real time: its code probably spins.")
+    @Option(
+        help: "Ends the program when a seed takes longer in real time, as one that spins; not with --shrink.")
     var patienceSeconds: UInt32 = 300
     @Flag(help: "Measures the failure detector in place of running clusters.") var gossip = false
     @Option(
