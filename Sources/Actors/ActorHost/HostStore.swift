@@ -11,8 +11,8 @@ package protocol HostStore: AnyObject, Sendable {
     /// Whether an epoch begins with a record also when the log is empty: the replicas of a cluster commit to
     /// it, and `.serve` follows from that. A node alone leaves partitions that nobody uses without files.
     var startsEmptyLogs: Bool { get }
-    /// Whether all nodes that may come to store the partitions can read changes of a state.
-    var takesStateEdits: Bool { get }
+    /// The newest formats that every node which may store the partitions can read. It never decreases.
+    var formatVersion: FormatVersion { get }
     /// Starts to take records.
     /// - Parameters:
     ///   - onEvents: called on any thread, with each partition's events in their order; it only passes them
@@ -92,7 +92,7 @@ extension HostStore {
         }
     }
 
-    package var takesStateEdits: Bool { true }
+    package var formatVersion: FormatVersion { .current }
 
     /// For stores in memory.
     package func survey(

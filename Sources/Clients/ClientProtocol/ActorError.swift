@@ -27,6 +27,7 @@ extension ActorError {
     public var retryAfterSeconds: Int? {
         switch (group, code) {
         case ("node", "overloaded"), ("node", "stopping"), ("node", "moved"), ("access", "limited"): 1
+        case ("cluster", "upgrade_pending"): 5
         default: nil
         }
     }
@@ -40,7 +41,7 @@ extension ActorError {
     /// The status of the error over HTTP (RFC 9110).
     public var httpStatus: Int {
         switch (group, code) {
-        case ("user", _): 422
+        case ("user", _), ("request", "idempotency_key_reused"): 422
         case ("actor", "not_found"), ("actor", "kind_not_found"), ("actor", "action_not_found"),
             ("queue", "unknown"), ("event", "unknown"), ("request", "not_found"):
             404
@@ -55,7 +56,7 @@ extension ActorError {
         case ("session", "too_many_subscriptions"): 429
         case ("node", "not_owner"): 421
         case ("node", _), ("cluster", "unavailable"), ("actor", "quarantined"), ("actor", "parked"),
-            ("actor", "state_unreadable"), ("actor", "database_unreadable"):
+            ("actor", "state_unreadable"), ("actor", "database_unreadable"), ("cluster", "upgrade_pending"):
             503
         case ("access", "unauthenticated"): 401
         case ("cluster", "not_admitted"), ("request", "foreign_origin"), ("access", "forbidden"): 403
@@ -125,6 +126,18 @@ extension ActorError {
             "too_large", "\(what) is larger than \(limit) bytes", group: "message",
             metadata: ["limit": String(limit)])
     }
+    /// The feature needs a newer format version than the cluster has. Nothing was changed.
+    package static func upgradePending(_ feature: String, needs version: FormatVersion) -> ActorError {
+        ActorError(
+            "upgrade_pending",
+            "\(feature) requires format version \(version); finish upgrading the cluster and retry",
+            group: "cluster", metadata: ["version": version.description])
+    }
+    /// The idempotency key was already used for a different request. Nothing was changed.
+    public static let idempotencyKeyReused = ActorError(
+        "idempotency_key_reused",
+        "this idempotency key was already used for a different request; use a new key for each request",
+        group: "request")
     public static func badRequest(_ message: String) -> ActorError {
         ActorError("malformed", message, group: "request")
     }

@@ -15,11 +15,11 @@ public final class ReplicationDriver: StoreOnDisk {
     package let base: PartitionStore
     let replicas: ReplicaLoop
     private let inbox: ReplicaWorkQueue
-    package let takesStateEdits: Bool
+    package let formatVersion: FormatVersion
 
     /// - Parameter formats: what the cluster's nodes write.
     init(_ replicas: ReplicaLoop, formats: FormatVersions) {
-        takesStateEdits = formats.journal >= FormatVersions.journalWithStateEdits
+        formatVersion = formats.journal >= FormatVersions.journalWithStateEdits ? .current : .v1
         base = replicas.store
         inbox = replicas.inbox
         self.replicas = replicas

@@ -35,7 +35,7 @@ extension LiveActor {
         if let wake, wake != commit.wake, !wake.isNow, !run.isClosed, !isParked { describeRun() }
         let changes = database.changes(in: commit.operations) + database.changes(in: operations)
         let body = commit.seal(
-            of: id, operations, entry, &run, wake: wake, mayEditState: shard.store.takesStateEdits,
+            of: id, operations, entry, &run, wake: wake, mayEditState: shard.store.formatVersion >= .v2,
             &shard.scratch)
         lastPosition = shard.append(body, to: log)
         database.recorded(changes, at: lastPosition)
