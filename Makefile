@@ -64,7 +64,7 @@ bench-peers: deps ## Do the same durable steps with Apus, and with DBOS on SQLit
 fuzz: deps ## Fuzz every decoder for SECONDS_EACH=10 seconds
 	./Scripts/fuzz $(SECONDS_EACH)
 
-guide: deps ## Build the package of docs/guide.md outside of this repository, and run its tests and its server
+guide: deps ## Build the package of docs/start/tutorial.md outside of this repository, and run its tests and its server
 	@./Scripts/install-missing curl
 	@./Scripts/try-guide
 

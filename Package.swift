@@ -15,7 +15,7 @@ let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-colle
 
 // MARK: The floors
 
-// A module imports only what stands on lower floors (docs/decisions/0001-floors.md). The function that makes
+// A module imports only what stands on lower floors (decisions/0001-floors.md). The function that makes
 // it names its floor; TidyTests reads that here. These functions stand in the order of the floors.
 
 /// Every module of the house compiles with the same settings; see CONTRIBUTING.md.

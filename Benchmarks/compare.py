@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the working tree in turns with another commit. docs/benchmarks.md explains the table."""
+"""Measures the working tree in turns with another commit. docs/reference/performance.md explains the table."""
 import argparse
 import hashlib
 import json

@@ -55,7 +55,7 @@ struct Shop: Registry {
     let invoice = Invoice()
 }
 
-/// The program of docs/steering.md.
+/// The program of docs/operating/managing-runs.md.
 @main
 struct SteeredShop {
     static func main() async throws { try await ApusNode.run(Shop()) }

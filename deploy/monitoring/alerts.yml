@@ -1,5 +1,5 @@
 # Alert rules for Prometheus; `promtool test rules alerts.test.yml` shows when each of them fires. What to do then is in
-# docs/operations.md, "Alerts". The job that scrapes /metrics of the nodes must be called apus.
+# docs/operating/monitoring.md, "Alerts". The job that scrapes /metrics of the nodes must be called apus.
 groups:
   - name: apus
     rules:

@@ -39,7 +39,7 @@ extension ApusNode {
     }
 
     /// Starts a node inside of this program: it reads no arguments and leaves SIGTERM and SIGINT to the
-    /// program (docs/embedding.md). Several nodes may live in one process, each with its own data directory.
+    /// program (embedding.md). Several nodes may live in one process, each with its own data directory.
     ///
     /// ```swift
     /// let node = try await ApusNode.start(Shop(), .init(data: "./shop-data", port: 0))

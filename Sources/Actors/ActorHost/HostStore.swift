@@ -25,7 +25,7 @@ package protocol HostStore: AnyObject, Sendable {
     /// dropped.
     func append(_ records: [SealedRecord])
     /// Tells whether nobody else can have owned the partition since the call
-    /// (`docs/decisions/0010-clocks.md`).
+    /// (`docs/internals/decisions/0010-clocks.md`).
     /// - Parameter reply: called once, on any thread, perhaps before this returns.
     func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void)
     func appliedPosition(of partition: PartitionID) -> LogPosition

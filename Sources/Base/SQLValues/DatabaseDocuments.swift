@@ -1,6 +1,6 @@
 import Foundation
 
-/// The JSON with which a program and a node speak of an actor's database (docs/protocol.md).
+/// The JSON with which a program and a node speak of an actor's database (docs/reference/protocol.md).
 public enum DatabaseDocuments {
     /// SQL to perform.
     public struct Query: Codable, Sendable {

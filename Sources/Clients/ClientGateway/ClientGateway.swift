@@ -17,7 +17,7 @@ import Darwin
 #endif
 
 /// The port where clients reach a node: HTTP/1.1, and WebSocket at `/connect`. The protocol is in
-/// `docs/protocol.md`.
+/// `docs/reference/protocol.md`.
 ///
 /// Everything malformed ends one request or one connection with its error, never more.
 public final class ClientGateway: Sendable {

@@ -1,6 +1,6 @@
 /// What people ask of an actor's database from outside, past the actor's code.
 ///
-/// Each takes and gives a JSON document; docs/protocol.md has them.
+/// Each takes and gives a JSON document; docs/reference/protocol.md has them.
 public struct DatabaseRequest: Hashable, Sendable {
     public enum Command: String, CaseIterable, Sendable {
         /// The tables, and the size.

@@ -1,6 +1,6 @@
 import Identifiers
 
-/// What a node says over a WebSocket. One JSON object in one text message; see `docs/protocol.md`.
+/// What a node says over a WebSocket. One JSON object in one text message; see `docs/reference/protocol.md`.
 public enum ServerFrame: Hashable, Sendable {
     /// The answer to `hello`. `node` is for people and logs.
     case welcome(version: UInt64, node: String)

@@ -6,7 +6,7 @@ import MeshTransport
 import PlacementCore
 
 /// The end of a process that knows that it ends: what it owns goes to others first
-/// (`docs/decisions/0016-owners-hand-over.md`).
+/// (`docs/internals/decisions/0016-owners-hand-over.md`).
 extension ControlDriver {
     /// Tells the voters that this process should own nothing any more.
     /// - Returns: its life; nil if it does not take part.

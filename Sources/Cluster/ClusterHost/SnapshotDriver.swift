@@ -6,7 +6,7 @@ import PartitionStore
 import ReplicationCore
 
 /// Carries whole partitions between nodes, for replicas that the journal does not reach back to
-/// (`docs/decisions/0011-snapshots-are-files.md`), on a lane of their own. Lives on the event loop of the
+/// (`decisions/0011-snapshots-are-files.md`), on a lane of their own. Lives on the event loop of the
 /// mesh.
 actor SnapshotDriver {
     /// What the replicas of this node say and hear; all on the loop.

@@ -126,7 +126,7 @@ struct Admission: Sendable {
             let place = first.map { ", node 1 at \($0.profile.clientAddress)" } ?? ""
             let advice =
                 first?.isUp == false || first == nil
-                ? "start it, or let another node take over with its saved key (docs/operations.md, Backup)"
+                ? "start it, or let another node take over with its saved key (docs/operating/backup.md)"
                 : "ask that one"
             return ActorError(
                 "not_founder",

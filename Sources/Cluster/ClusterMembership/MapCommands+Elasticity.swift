@@ -2,7 +2,7 @@ import ClientProtocol
 import Identifiers
 import PlacementCore
 
-/// Emptying nodes and letting them go (`docs/operations.md`, Clusters).
+/// Emptying nodes and letting them go (`docs/operating/cluster.md`).
 extension MapCommands {
     /// Asks for a node to be emptied, or takes that back; the controller then moves what it has.
     func drain(_ wanted: ClusterRequest.Drain) async throws(ActorError) -> DoneDocument {

@@ -3,7 +3,7 @@ import Identifiers
 import PlacementCore
 
 /// What a process tells every voter again and again, so that each of them has its own view of who lives, and
-/// a new leader starts with one (`docs/decisions/0015-who-is-down.md`). Nobody answers it.
+/// a new leader starts with one (`docs/internals/decisions/0015-who-is-down.md`). Nobody answers it.
 public struct Heartbeat: Hashable, Sendable {
     /// Nodes named in one list, at the most; the map knows no more.
     public static let namesMax = ClusterMap.nodesMax

@@ -1,7 +1,7 @@
 import Identifiers
 import TimeAndChance
 
-/// The failure detector of one node: who seems alive, and who seems unreachable (`docs/gossip.md`).
+/// The failure detector of one node: who seems alive, and who seems unreachable (`docs/internals/gossip.md`).
 ///
 /// SWIM (Das, Gupta and Motivala, 2002) with the local health of Lifeguard (Dadgar, Phillips and Currey,
 /// 2018). A value without a clock or a socket, whose randomness follows from a seed. Who is a member comes

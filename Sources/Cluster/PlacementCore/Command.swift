@@ -77,7 +77,7 @@ public struct Registration: Hashable, Sendable {
     }
 }
 
-/// Why the controller believes that a node is down (`docs/decisions/0015-who-is-down.md`).
+/// Why the controller believes that a node is down (`docs/internals/decisions/0015-who-is-down.md`).
 public enum DownEvidence: UInt8, CaseIterable, Sendable {
     /// Enough peers cannot reach it, its sessions are stale, and the leader's own probe failed.
     case unreachable = 1

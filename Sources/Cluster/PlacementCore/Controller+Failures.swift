@@ -1,6 +1,6 @@
 import Identifiers
 
-/// Declaring nodes down (`docs/decisions/0015-who-is-down.md`). A wrong verdict costs a restart of the
+/// Declaring nodes down (`internals/decisions/0015-who-is-down.md`). A wrong verdict costs a restart of the
 /// accused process and a move of ownership, and nothing else: safety does not rest on it (R1 to R4).
 extension Controller {
     public struct FailureSettings: Hashable, Sendable {

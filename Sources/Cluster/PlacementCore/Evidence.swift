@@ -1,6 +1,6 @@
 import Identifiers
 
-/// What speaks for a node being down: hints, never proof (`docs/decisions/0015-who-is-down.md`).
+/// What speaks for a node being down: hints, never proof (`docs/internals/decisions/0015-who-is-down.md`).
 public struct Evidence: Hashable, Sendable {
     /// The life that is meant.
     public var incarnation: Incarnation

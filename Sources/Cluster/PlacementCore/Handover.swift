@@ -2,7 +2,7 @@ import ByteCoding
 import Identifiers
 
 /// A planned change of owner, which the owner is asked to make itself when it has come to a good place to
-/// stop (`docs/decisions/0016-owners-hand-over.md`).
+/// stop (`docs/internals/decisions/0016-owners-hand-over.md`).
 ///
 /// It is a wish and nothing more: the grant is the command that the owner proposes in the end, and a grant
 /// that the leader proposes without asking is as safe (R1, R4).

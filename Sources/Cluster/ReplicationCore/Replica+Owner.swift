@@ -153,7 +153,7 @@ extension Replica {
         }
     }
 
-    // MARK: Linearizable reads without clocks (`docs/decisions/0010-clocks.md`)
+    // MARK: Linearizable reads without clocks (`docs/internals/decisions/0010-clocks.md`)
 
     mutating func confirmRead(_ id: UInt64, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner, owner.isServing else { return effects.append(.readLost(id)) }

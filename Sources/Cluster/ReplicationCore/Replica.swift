@@ -4,7 +4,7 @@ import Identifiers
 ///
 /// Primary and backups with reconfiguration by a control plane, after PacificA (Lin et al., MSR-TR-2008-25)
 /// and Kafka's in-sync sets (KIP-101, KIP-497, KIP-966); the rules R1 to R20 are in
-/// `docs/rules.md`.
+/// `docs/internals/invariants.md`.
 public struct Replica: Sendable {
     public let partition: PartitionID
     public let me: NodeLife

@@ -12,7 +12,7 @@ public enum ReplicaMessage: Hashable, Sendable {
     case damaged(epoch: Epoch)
     /// A higher epoch was promised here; the sender's is over.
     case rejected(epoch: Epoch, promised: Epoch)
-    /// Asks whether the owner's epoch is still the highest here (`docs/decisions/0010-clocks.md`).
+    /// Asks whether the owner's epoch is still the highest here (`docs/internals/decisions/0010-clocks.md`).
     case confirm(epoch: Epoch, round: UInt64)
     case confirmed(epoch: Epoch, round: UInt64)
 }

@@ -26,7 +26,7 @@ public struct ReplicationSettings: Hashable, Sendable {
     public init() {}
 }
 
-/// The rules (`docs/rules.md`) that replicas keep, so that a test can take one away and see what it is for.
+/// The rules (`invariants.md`) that replicas keep, so that a test can take one away and see what it is for.
 package struct ReplicationRules: OptionSet, Hashable, Sendable {
     package let rawValue: UInt32
     package init(rawValue: UInt32) { self.rawValue = rawValue }

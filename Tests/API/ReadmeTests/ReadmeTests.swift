@@ -17,7 +17,8 @@ struct ReadmeTests {
     @Test func thePackageIsAManifestWithOurProducts() throws {
         let folder = try Folder()
         defer { folder.remove() }
-        try folder.write(try #require(try Readme("docs/node.md").blocks["package"]), to: "Package.swift")
+        try folder.write(
+            try #require(try Readme("docs/start/quick-start.md").blocks["package"]), to: "Package.swift")
         let (status, output) = try folder.run(["swift", "package", "dump-package"])
         #expect(status == 0, "\(output)")
         let own = try String(
@@ -31,7 +32,7 @@ struct ReadmeTests {
     @Test func theShopAndItsClientCompile() throws {
         let folder = try Folder()
         defer { folder.remove() }
-        let blocks = try Readme("docs/node.md").blocks
+        let blocks = try Readme("docs/start/quick-start.md").blocks
         try folder.write(try #require(blocks["shop"]), to: "Shop.swift")
         let buy = Self.hasTypedClient ? try #require(blocks["client"]) : "func buy() async throws {}\n"
         try folder.write(buy, to: "Buy.swift")
@@ -44,9 +45,11 @@ struct ReadmeTests {
 
 extension ReadmeTests {
     @Test(arguments: [
-        ("workflows", ["guide"]), ("database", ["database", "migrations"]), ("testing", ["testing"]),
-        ("embedding", ["embedding"]), ("schedules", ["schedules"]), ("typescript", ["programs"]),
-        ("steering", ["steering"]),
+        ("workflows/steps", ["guide"]), ("actors/sql", ["database", "migrations"]),
+        ("testing/virtual-time", ["testing"]),
+        ("clients/embedding", ["embedding"]), ("actors/schedules", ["schedules"]),
+        ("reference/migrating", ["programs"]),
+        ("operating/managing-runs", ["steering"]),
         ("../README", ["order"]),
     ])
     func theGuideCompiles(_ page: String, _ names: [String]) throws {
@@ -55,8 +58,9 @@ extension ReadmeTests {
         #expect(Set(guide.blocks.keys) == Set(names))
         let folder = try Folder()
         defer { folder.remove() }
-        var imports = ["workflows", "database"].contains(page) ? "import Apus\nimport ApusHTTP\n" : ""
-        if page == "typescript" {
+        var imports =
+            ["workflows/steps", "actors/sql"].contains(page) ? "import Apus\nimport ApusHTTP\n" : ""
+        if page == "reference/migrating" {
             imports =
                 "import Apus\n@discardableResult func post(_ path: String) async throws -> String { path }\n"
         }
@@ -71,7 +75,7 @@ extension ReadmeTests {
 extension ReadmeTests {
     /// `make guide` builds the whole package, with Hummingbird.
     @Test func theGuidesPackageCompiles() throws {
-        let guide = try Readme("docs/guide.md")
+        let guide = try Readme("docs/start/tutorial.md")
         #expect(guide.unnamed.isEmpty, "without <!-- file: path -->: \(guide.unnamed)")
         let folder = try Folder()
         defer { folder.remove() }

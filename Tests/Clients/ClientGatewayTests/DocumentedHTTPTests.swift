@@ -2,11 +2,11 @@ import Foundation
 import Testing
 
 @Suite("Documented HTTP") struct DocumentedHTTPTests {
-    @Test("A62: the exchanges in docs/protocol.md happen as written")
+    @Test("A62: the exchanges in docs/reference/protocol.md happen as written")
     func vectors() async throws {
         let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
             .deletingLastPathComponent().deletingLastPathComponent()
-        let text = try String(contentsOf: root.appending(path: "docs/protocol.md"), encoding: .utf8)
+        let text = try String(contentsOf: root.appending(path: "docs/reference/protocol.md"), encoding: .utf8)
         let block = try #require(
             text.split(separator: "```vectors http\n").last?.split(separator: "```").first)
         let lines = block.split(separator: "\n")

@@ -3,11 +3,11 @@ import Foundation
 import Identifiers
 import Testing
 
-/// The blocks of `docs/protocol.md` that are marked with the name.
+/// The blocks of `docs/reference/protocol.md` that are marked with the name.
 func vectors(_ name: String) throws -> [String] {
     let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         .deletingLastPathComponent().deletingLastPathComponent()
-    let text = try String(contentsOf: root.appending(path: "docs/protocol.md"), encoding: .utf8)
+    let text = try String(contentsOf: root.appending(path: "docs/reference/protocol.md"), encoding: .utf8)
     let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
     let start = try #require(lines.firstIndex(of: "```vectors \(name)"[...]), "no block \(name)")
     return lines[(start + 1)...].prefix { $0 != "```" }.map(String.init)

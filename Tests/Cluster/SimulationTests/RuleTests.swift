@@ -3,7 +3,7 @@ import Testing
 
 /// Each rule taken away must show. The others, which no schedule of whole clusters
 /// breaks in reasonable time, are searched for by `ProtocolModelTests` and by the cores' own tests: see
-/// docs/simulation.md.
+/// docs/internals/simulation.md.
 @Suite("Clusters without one of their rules") struct RuleTests {
     struct Case: CustomTestStringConvertible, Sendable {
         var rule: String

@@ -1,7 +1,7 @@
 import Simulator
 import Testing
 
-/// The situations of docs/guarantees.md that a cluster can meet in the simulator, each once; nothing else
+/// The situations of guarantees.md that a cluster can meet in the simulator, each once; nothing else
 /// goes wrong in them. What must always be true is checked as in all runs.
 @Suite("Named situations in virtual time") struct SituationTests {
     private static let begin: UInt64 = 6_000_000

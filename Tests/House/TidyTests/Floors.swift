@@ -1,6 +1,6 @@
 import Foundation
 
-/// Which target stands on which floor, and what each floor may import (docs/decisions/0001-floors.md).
+/// Which target stands on which floor, and what each floor may import (internals/decisions/0001-floors.md).
 ///
 /// Package.swift says it: the function that makes a target is named after the floor.
 struct Floors {

@@ -7,7 +7,7 @@ struct PageTests {
     private static let sources = Result { try Repository.sources() }
 
     private func ruleBook() throws -> RuleBook {
-        let page = try Self.sources.get().first { $0.path == "docs/rules.md" }
+        let page = try Self.sources.get().first { $0.path == "docs/internals/invariants.md" }
         return RuleBook(page: try #require(page))
     }
 
@@ -37,7 +37,7 @@ struct PageTests {
 
     @Test func everyWayThroughTheCodeCanBeWalked() throws {
         let sources = try Self.sources.get()
-        let page = try #require(sources.first { $0.path == "docs/architecture.md" })
+        let page = try #require(sources.first { $0.path == "docs/internals/architecture.md" })
         let ways = Waypoints(page: page)
         #expect(ways.count == 5, "a request, a step, a failover, a message to another actor, and a database")
         for breach in ways.breaches(among: sources) { Issue.record("\(breach)") }
@@ -53,7 +53,8 @@ struct PageTests {
     private static let madeUp = "R" + "99"
 
     @Test func madeUpCodes() {
-        let book = RuleBook(page: source("| R1 | a rule | `GateTests/gate` |\n", path: "docs/rules.md"))
+        let book = RuleBook(
+            page: source("| R1 | a rule | `GateTests/gate` |\n", path: "docs/internals/invariants.md"))
         #expect(book.breaches.isEmpty)
         for text in ["// (\(Self.madeUp), R1)", "fail(\"\(Self.madeUp): no\")", "R1 to \(Self.madeUp)"] {
             #expect(book.unexplained(in: source(text)).count == 1, "\(text)")
@@ -82,9 +83,9 @@ struct PageTests {
         }
         let page =
             "| R1 | a rule | `GateTests/none` |\n| R2 | another | none |\n| R1 | again | `GateTests` |\n"
-        let book = RuleBook(page: source(page, path: "docs/rules.md"))
+        let book = RuleBook(page: source(page, path: "docs/internals/invariants.md"))
         #expect(book.breaches.map(\.line) == [2, 3])
-        let first = RuleBook(page: source(String(page.prefix(35)), path: "docs/rules.md"))
+        let first = RuleBook(page: source(String(page.prefix(35)), path: "docs/internals/invariants.md"))
         #expect(first.unknownTests(among: tests).map(\.line) == [1])
     }
 
@@ -92,7 +93,7 @@ struct PageTests {
         let guide = source("# A guide\n\n## What `it` does, and how\n", path: "docs/gossip.md")
         let pages = PageLinks([guide]) { $0 == "docs/gossip.md" || $0 == "deploy" }
         let links = { (text: String) in
-            pages.brokenLinks(in: self.source(text, path: "docs/protocol.md")).count
+            pages.brokenLinks(in: self.source(text, path: "docs/README.md")).count
         }
         let good = "[a](gossip.md) [b](gossip.md#what-it-does-and-how) [c](../deploy) [d](https://a.b/c)"
         #expect(links(good) == 0)
@@ -106,7 +107,8 @@ struct PageTests {
             source("struct A {\n    func a() {}\n    // func b()\n}\n", path: "Sources/API/Apus/A.swift")
         ]
         let way = { (text: String) in
-            Waypoints(page: self.source(text, path: "docs/architecture.md")).breaches(among: sources)
+            Waypoints(page: self.source(text, path: "docs/internals/architecture.md")).breaches(
+                among: sources)
         }
         #expect(way("# A way\n\n1. `A.swift: a` does it. `A.swift` has it, `a: b` is none.\n").isEmpty)
         #expect(way("1. `A.swift: b` is a comment.\n2. `B.swift: a` is no file.\n").map(\.line) == [1, 2])

@@ -1,4 +1,4 @@
-/// The codes of promises, rules and dangers, such as R17, and what docs/rules.md says of them.
+/// The codes of promises, rules and dangers, such as R17, and what docs/internals/invariants.md says of them.
 ///
 /// A line of the page is `| CODE | … | tests |`, with the tests as `Suite` or `Suite/function`.
 struct RuleBook {

@@ -32,7 +32,7 @@ enum Repository {
     ]
     private static let files = [
         "Package.swift", "Makefile", "README.md", "CONTRIBUTING.md", ".swift-format", ".editorconfig",
-        ".gitignore",
+        ".gitignore", "CHANGELOG.md", "SECURITY.md",
     ]
     private static let endings = [
         "swift", "c", "h", "md", "sh", "yml", "yaml", "json", "modulemap", "css", "js", "ts",

@@ -1,4 +1,4 @@
-/// The ways through the code that docs/architecture.md describes: functions as `File.swift: function`.
+/// The ways through the code that internals/architecture.md describes: functions as `File.swift: function`.
 struct Waypoints {
     /// A newcomer reads no more files than that for one way.
     static let filesMax = 8

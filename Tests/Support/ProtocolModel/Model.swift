@@ -1,4 +1,4 @@
-/// The replication protocol of one partition (`docs/rules.md`) as a transition system: the states are
+/// The replication protocol of one partition (`invariants.md`) as a transition system: the states are
 /// `World`s, `steps(in:)` says what can happen next and `apply` what comes of it.
 public struct Model: Sendable {
     public let rules: Rules

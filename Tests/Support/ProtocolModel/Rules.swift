@@ -1,4 +1,4 @@
-/// The rules of replication (`docs/rules.md`) that the model can switch off.
+/// The rules of replication (`docs/internals/invariants.md`) that the model can switch off.
 ///
 /// R16 (one map) is about placement and has no counterpart here.
 public struct Rules: OptionSet, Hashable, Sendable {

@@ -3,7 +3,7 @@ import ConsensusCore
 import PlacementCore
 import ReplicationCore
 
-/// A rule that a simulation does without, to see that its checks would notice (`docs/simulation.md`).
+/// A rule that a simulation does without, to see that its checks would notice (`internals/simulation.md`).
 package struct BrokenRule: Hashable, Sendable {
     package let name: String
     var replication = ReplicationRules.all

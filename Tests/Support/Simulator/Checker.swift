@@ -5,7 +5,7 @@ import PlacementCore
 import ReplicationCore
 
 /// Watches from outside what no participant can see, and keeps the first thing that is wrong
-/// (I1 to I20 in `docs/rules.md`).
+/// (I1 to I20 in `docs/internals/invariants.md`).
 struct Checker {
     private(set) var failure: String?
     /// The newest map that consensus has decided.

@@ -7,7 +7,7 @@ import ReplicationRounds
 import TimeAndChance
 
 /// Liveness: after everything was healed, the cluster comes to rest with as many copies as were asked for
-/// (`docs/simulation.md`).
+/// (`docs/internals/simulation.md`).
 extension Simulation {
     /// Whether the healed cluster has done everything that it must.
     var isSettled: Bool {

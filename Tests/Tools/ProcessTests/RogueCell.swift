@@ -2,7 +2,7 @@ import Foundation
 import NIOHTTP1
 import RogueActors
 
-/// One actor with one bug: a cell of the table in docs/guarantees.md.
+/// One actor with one bug: a cell of the table in docs/reference/guarantees.md.
 struct RogueCell: Sendable, CustomStringConvertible {
     var bug: Rogue.Bug
 

@@ -3,7 +3,7 @@ import RogueActors
 import Testing
 
 extension ProcessTests {
-    /// A bug in users' code costs its actor, as the table in docs/guarantees.md says.
+    /// A bug in users' code costs its actor, as the table in docs/reference/guarantees.md says.
     @Suite("Nodes whose users' code has bugs", .serialized, .timeLimit(.minutes(5)))
     struct RogueTests {
         /// The whole table in a cluster, too.

@@ -4,7 +4,7 @@ import NIOHTTP1
 import Testing
 
 extension ProcessTests {
-    /// What every cluster meets one day, with real processes and TLS, by name: docs/guarantees.md lists them.
+    /// What every cluster meets one day, with real processes and TLS, by name: guarantees.md lists them.
     @Suite("Named situations", .serialized, .timeLimit(.minutes(5)))
     struct SituationTests {
         private let client = HTTPClient()

@@ -2,13 +2,13 @@ import Foundation
 import TestAids
 import Testing
 
-@Suite("The commands of docs/steering.md print what the page shows", .timeLimit(.minutes(5)))
+@Suite("The commands of docs/operating/managing-runs.md print what the page shows", .timeLimit(.minutes(5)))
 struct SteeringPageTests {
     @Test func typedInTheirOrder() async throws {
         var page = URL(filePath: #filePath)
         for _ in 0..<4 { page.deleteLastPathComponent() }
         let transcript = Transcript(
-            try String(contentsOf: page.appending(path: "docs/steering.md"), encoding: .utf8))
+            try String(contentsOf: page.appending(path: "docs/operating/managing-runs.md"), encoding: .utf8))
         for name in ["pause", "resume", "cancel", "recover", "rewind", "restart", "await", "verify", "stuck"]
         {
             #expect(transcript.commands.contains { $0.text.contains("apus runs \(name)") }, "\(name)")

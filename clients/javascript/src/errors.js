@@ -1,7 +1,7 @@
 /**
  * What calls are rejected with. `group` and `code` are for programs and stable, `message` is for people.
  *
- * A node's own errors have the groups of docs/protocol.md, such as `user` for what an actor's code has
+ * A node's own errors have the groups of docs/reference/protocol.md, such as `user` for what an actor's code has
  * thrown. The group `client` says that there is no answer: `timed_out`, `closed`, `denied`,
  * `unreachable`, `no_websocket`, `busy`.
  */

@@ -1,7 +1,7 @@
 import { sipHash } from "./siphash.js"
 
 /**
- * The map of a cluster as a node tells it (docs/protocol.md, "Where actors live").
+ * The map of a cluster as a node tells it (docs/reference/protocol.md, "Where actors live").
  * @typedef {object} MapDocument
  * @property {string} cluster
  * @property {number} node who tells it

@@ -3,7 +3,7 @@ import Identifiers
 /// One entry of a partition's log: the header of a record and its body, which is what one turn of one
 /// actor did.
 ///
-/// On disk and on the wire (`docs/decisions/0003-own-records-and-hash-chain.md`), all integers little-endian:
+/// On disk and on the wire (`decisions/0003-own-records-and-hash-chain.md`), all integers little-endian:
 ///
 ///     version u8 | kind u8 | flags u16 | partition u32 | epoch u64 | position u64 | time u64
 ///     | previousHash u64 | bodyBytes u32 | crc32c u32 | body

@@ -2,7 +2,7 @@ import Identifiers
 import ReplicationCore
 
 /// Whole partitions, for replicas that the journal does not reach back to
-/// (`docs/decisions/0011-snapshots-are-files.md`).
+/// (`docs/internals/decisions/0011-snapshots-are-files.md`).
 extension PartitionStore {
     /// Takes a snapshot of what is applied of a partition; callable from any thread, never waits for the
     /// disk.

@@ -2,7 +2,7 @@ import { Address } from "../../src/address.js"
 import { Routes } from "../../src/routes.js"
 
 /**
- * A cluster as docs/protocol.md describes it, in the test's time: counters that remember each request of a
+ * A cluster as docs/reference/protocol.md describes it, in the test's time: counters that remember each request of a
  * session, on nodes that die, come back, stop in good order, and hand their partitions over in the middle of
  * requests.
  */

@@ -5,14 +5,14 @@ import { Client } from "../../src/client.js"
 import { readMap } from "../../src/routes.js"
 import { TestWorld, settle } from "../support/world.js"
 
-const page = await readFile(new URL("../../../../docs/protocol.md", import.meta.url), "utf8")
-/** The lines of a block of docs/protocol.md. */
+const page = await readFile(new URL("../../../../docs/reference/protocol.md", import.meta.url), "utf8")
+/** The lines of a block of docs/reference/protocol.md. */
 const vectors = name => {
   const [, block] = page.match(new RegExp("^```vectors " + name + "\\n([^]*?)\n```", "m"))
   return block.split("\n").map(line => JSON.parse(line))
 }
 
-test("docs/protocol.md: what the client sends is what stands there", async () => {
+test("docs/reference/protocol.md: what the client sends is what stands there", async () => {
   const world = new TestWorld()
   const client = world.client("http://a:1", { timeoutMs: Infinity })
   const counter = key => client.actor("counter", key)
@@ -41,7 +41,7 @@ test("docs/protocol.md: what the client sends is what stands there", async () =>
   client.close()
 })
 
-test("docs/protocol.md: the client reads the answers and the map that stand there", async () => {
+test("docs/reference/protocol.md: the client reads the answers and the map that stand there", async () => {
   assert.equal(readMap(vectors("map")[0]).partitions, 4)
 
   const world = new TestWorld()
