@@ -21,6 +21,11 @@ public final class MapBoard: Sendable {
     /// Whether this node reaches no majority of the voters, nor all that any partition needs.
     let isCutOff = Atomic<Bool>(false)
 
+    private let format = Atomic<UInt8>(FormatVersion.v1.rawValue)
+
+    /// The cluster's format version, or the oldest version before this node has a map. It never decreases.
+    public var formatVersion: FormatVersion { FormatVersion(rawValue: format.load(ordering: .relaxed)) }
+
     public var map: ClusterMap? { state.withLock { $0.map } }
 
     /// Who owns a partition, as far as this node knows; nil while nobody does.
@@ -31,6 +36,7 @@ public final class MapBoard: Sendable {
     }
 
     func publish(_ map: ClusterMap) {
+        format.store(map.constants.formats.version.rawValue, ordering: .relaxed)
         let ready = state.withLock { state in
             state.map = map
             state.owners = map.partitions.map { $0.owner?.node }

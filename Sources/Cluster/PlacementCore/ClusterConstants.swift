@@ -27,6 +27,11 @@ public struct FormatVersions: Hashable, Sendable {
 
     public var hasAccess: Bool { map >= Self.mapWithAccess }
 
+    /// The format version that both numbers have reached.
+    public var version: FormatVersion { FormatVersion(rawValue: min(journal, map)) }
+
+    public init(_ version: FormatVersion) { self.init(journal: version.rawValue, map: version.rawValue) }
+
     public init(journal: UInt8, map: UInt8) {
         self.journal = journal
         self.map = map
