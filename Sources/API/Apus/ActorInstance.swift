@@ -120,13 +120,13 @@ package enum RegistryReader {
 package struct EventNameReserved: Error, CustomStringConvertible {
     var kind: String
     var event: String
-    package var description: String { "\(kind): the name of the event \"\(event)\" begins with @" }
+    package var description: String { "\(kind): event name \"\(event)\" must not start with @" }
 }
 
 /// The `run` of a kind returns what cannot be kept.
 package struct RunOutputUnfit: Error, CustomStringConvertible {
     var kind: String
-    package var description: String { "\(kind): what \"run\" returns must be Codable and Sendable" }
+    package var description: String { "\(kind): the return type of \"run\" must be Codable and Sendable" }
 }
 
 /// A declaration names a dead letter queue that is not there or cannot take its messages.
@@ -135,7 +135,10 @@ package struct DeadLetterUnfit: Error, CustomStringConvertible {
     var queue: String
     var deadLetter: String
     package var description: String {
-        "\(kind): the queue \"\(queue)\" needs another queue \"\(deadLetter)\" with the same type of body"
+        """
+        \(kind): queue "\(queue)" needs a separate dead-letter queue "\(deadLetter)" with the same body \
+        type
+        """
     }
 }
 
@@ -213,7 +216,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
                 return []
             }
             return [
-                "\(self.name): \(name) declares nothing; a declaration is a stored property, `let name = …`"
+                """
+                \(self.name): \(name) has no declarations; declare each as a stored property: `let name = \
+                …`
+                """
             ]
         }
         return MisnamedGroups.sentences(about: Definition.self, name)

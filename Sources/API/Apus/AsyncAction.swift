@@ -124,7 +124,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         case .fresh(let value):
             guard let value = value as? Value else {
                 // The body and the caller share the type parameter; only a bug of this module gets here.
-                preconditionFailure("a turn's value is the one that its body returned, of type \(Value.self)")
+                preconditionFailure("the result of a turn is not of the expected type \(Value.self)")
             }
             return value
         }

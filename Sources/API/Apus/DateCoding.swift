@@ -64,7 +64,10 @@ enum DateCoding {
         guard let date = SQLDate.date(from: text) else {
             throw DecodingError.dataCorruptedError(
                 in: container,
-                debugDescription: "\"\(text.prefix(40))\" is no date such as 2026-07-01T09:00:00Z")
+                debugDescription: """
+                    "\(text.prefix(40))" is not a valid date; expected a format like \
+                    2026-07-01T09:00:00Z
+                    """)
         }
         return date
     }

@@ -100,7 +100,7 @@ public struct RetryAfter: RetryAdvising, Sendable, CustomStringConvertible {
     public var delay: Duration
     public var retryAdvice: RetryAdvice { .after(delay) }
     public var description: String
-    public init(_ delay: Duration, _ message: String = "asked to try again later") {
+    public init(_ delay: Duration, _ message: String = "retry requested after a delay") {
         self.delay = delay
         description = message
     }
@@ -132,7 +132,7 @@ public struct RunFailure: Error, Hashable, Sendable, CustomStringConvertible {
         let what =
             switch subject {
             case .step(let step): "step \"\(step)\""
-            case .rollback(let step): "undoing step \"\(step)\""
+            case .rollback(let step): "rollback of step \"\(step)\""
             case .run: "the run"
             }
         return "\(what) failed: \(type): \(message)"
@@ -143,7 +143,7 @@ public struct RunFailure: Error, Hashable, Sendable, CustomStringConvertible {
 public struct MessageAlreadyCompleted: Error, Sendable, CustomStringConvertible {
     public var number: UInt64
     package init(number: UInt64) { self.number = number }
-    public var description: String { "message \(number) was completed before" }
+    public var description: String { "message \(number) is already completed" }
 }
 
 /// Thrown where a branch of a join or a race completes a message that it has not taken itself: which branch
@@ -152,7 +152,7 @@ public struct MessageOfAnotherBranch: Error, Sendable, CustomStringConvertible {
     public var number: UInt64
     package init(number: UInt64) { self.number = number }
     public var description: String {
-        "message \(number) was taken outside of this branch of a join or race, and is completed there"
+        "message \(number) was received outside this join or race branch; complete it where it was received"
     }
 }
 
@@ -202,7 +202,7 @@ extension ActorError {
     /// A turn would leave more state than an actor may have (A20).
     static func stateTooLarge(limit: Int) -> ActorError {
         var error = tooLarge("the actor's state", limit: limit)
-        error.message += "; keep what grows in the actor's database, `turn.db`"
+        error.message += "; store growing data in the actor's database (`turn.db`)"
         error.metadata["what"] = "state"
         return error
     }

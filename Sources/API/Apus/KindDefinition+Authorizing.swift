@@ -16,8 +16,10 @@ extension KindDefinition {
     var authorizeSlips: [String] {
         guard authorize == nil, UncalledMethods.exists("authorize", in: Definition.self) else { return [] }
         return [
-            "\(name): nobody calls this `authorize`, so it refuses nobody; write "
-                + "`func authorize(_ caller: Caller, _ request: AccessRequest) throws -> Bool`"
+            """
+            \(name): `authorize` has the wrong signature and would never be called; write `func \
+            authorize(_ caller: Caller, _ request: AccessRequest) throws -> Bool`
+            """
         ]
     }
 }

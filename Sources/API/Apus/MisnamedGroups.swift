@@ -17,7 +17,10 @@ enum MisnamedGroups {
         ]
         return groups.filter { $0.1 == NoDeclarations.self }.flatMap { expected, _ in
             (names[expected] ?? []).filter { nested($0, in: type) is any Declarations.Type }.map {
-                "\(kind): nobody reads `struct \($0): Declarations`; write `struct \(expected): Declarations`"
+                """
+                \(kind): `struct \($0): Declarations` would be ignored; rename it to `struct \(expected): \
+                Declarations`
+                """
             }
         }
     }

@@ -9,7 +9,7 @@ extension PayloadCoding {
     ) throws(ActorError) -> Value {
         do { return try decodeWithPlaces(type, from: bytes) } catch let error as DecodingError {
             throw validation(error, in: bytes)
-        } catch { throw .validation("the value cannot be read", field: "") }
+        } catch { throw .validation("the value cannot be decoded", field: "") }
     }
 
     /// For people: which field does not fit, and why.
@@ -30,9 +30,9 @@ extension PayloadCoding {
             return .validation("\(place(name)) must be \(words(for: type, found))\(came)", field: name)
         case .dataCorrupted(let context):
             let name = field(context.codingPath)
-            return .validation("\(place(name)) cannot be read: \(context.debugDescription)", field: name)
+            return .validation("\(place(name)) cannot be decoded: \(context.debugDescription)", field: name)
         @unknown default:
-            return .validation("the value cannot be read", field: "")
+            return .validation("the value cannot be decoded", field: "")
         }
     }
 
@@ -49,22 +49,22 @@ extension PayloadCoding {
         if let type = type as? any FixedWidthInteger.Type {
             // A number that is whole is too large, or too small.
             let isWhole = found.map { $0.utf8.allSatisfy { 0x30...0x39 ~= $0 || $0 == 0x2D } } ?? false
-            return isWhole ? range(of: type) : "a whole number"
+            return isWhole ? range(of: type) : "an integer"
         }
         if type is any BinaryFloatingPoint.Type { return "a number" }
         let name = "\(type)"
         return switch name {
-        case "String": "a text"
+        case "String": "a string"
         case "Bool": "true or false"
         case "Decimal": "a number"
-        case _ where name.hasPrefix("Array"): "a list"
+        case _ where name.hasPrefix("Array"): "an array"
         case _ where name.hasPrefix("Dictionary"): "an object"
         default: "a \(name)"
         }
     }
 
     private static func range<Number: FixedWidthInteger>(of type: Number.Type) -> String {
-        "a whole number from \(Number.min) to \(Number.max)"
+        "an integer from \(Number.min) to \(Number.max)"
     }
 
     private static func shortened(_ json: String) -> String {
@@ -102,6 +102,6 @@ extension PayloadCoding {
             let members = try? JSONSlice.members(of: json.span.extracting(place)),
             let near = Spelling.nearest(to: name, among: members.keys.sorted())
         else { return "" }
-        return "; there is \"\(near)\""
+        return "; is \"\(near)\" a misspelling?"
     }
 }

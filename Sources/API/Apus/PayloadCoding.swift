@@ -65,7 +65,7 @@ package enum PayloadCoding {
                 value,
                 EncodingError.Context(
                     codingPath: [],
-                    debugDescription: "a Decimal in it is not a number, for which JSON has nothing"))
+                    debugDescription: "the value contains a Decimal NaN, which JSON cannot represent"))
         }
     }
 

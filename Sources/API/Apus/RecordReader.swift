@@ -17,7 +17,7 @@ struct RecordReader: Sendable {
         case .fresh(let value):
             guard let typed = value as? Value else {
                 // The effect and the caller share the type parameter, so only a bug of this module gets here.
-                preconditionFailure("a step's value is the one that its effect returned, of type \(type)")
+                preconditionFailure("the result of a step is not of the expected type \(type)")
             }
             return typed
         case .recorded(let bytes): return try read(type, from: bytes)
@@ -27,7 +27,7 @@ struct RecordReader: Sendable {
     func read<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
         do { return try PayloadCoding.decode(type, from: bytes) } catch {
             let place = HistoryPath(path.components + [.name(name)])
-            throw driver.stall("what is recorded of \"\(place)\"", isNo: type, error, in: scope)
+            throw driver.stall("the recorded value of \"\(place)\"", isNo: type, error, in: scope)
         }
     }
 }
@@ -47,7 +47,7 @@ extension RunDriver {
     func stall<Value>(
         _ what: String, isNo type: Value.Type, _ error: any Error, in scope: WorkflowCore.Node
     ) -> any Error {
-        stall("\(what) does not fit the type \(type): \(PayloadCoding.explain(error))", in: scope)
+        stall("\(what) cannot be decoded as \(type): \(PayloadCoding.explain(error))", in: scope)
         return RunClosed()
     }
 }

@@ -27,9 +27,14 @@ package struct RegistryTable<R: Registry>: Sendable {
         else {
             throw .badRequest(
                 candidates.isEmpty
-                    ? "\(R.self) does not store the kind \(Definition.self): write `let name = …`"
-                    : "\(R.self) has several kinds of the type \(Definition.self), which has no properties "
-                        + "to tell them apart")
+                    ? """
+                    kind \(Definition.self) is not registered in \(R.self); add a stored \
+                    property: `let name = …`
+                    """
+                    : """
+                    \(R.self) registers type \(Definition.self) more than once, and the type has \
+                    no properties that distinguish the kinds
+                    """)
         }
         return name.name
     }

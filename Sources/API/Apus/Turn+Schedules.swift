@@ -99,7 +99,11 @@ extension Turn {
         if name == nil, schedules.contains(where: { $0.name == chosen && $0.isSet }) {
             // The second would take the place of the first, which nobody wants who writes both.
             encodingFailure = ActorError(
-                "unnamed", "two schedules of the action \"\(chosen)\" need names: schedule(…, named: …)",
+                "unnamed",
+                """
+                action "\(chosen)" is scheduled twice; give each schedule a name with schedule(…, \
+                named: …)
+                """,
                 group: "schedule")
         }
         return add(call, chosen, missed, overlap, rule)
@@ -112,13 +116,15 @@ extension Turn {
         do {
             guard 1...Schedule.nameBytesMax ~= name.utf8.count else {
                 throw ActorError(
-                    "invalid", "a schedule's name has 1 to \(Schedule.nameBytesMax) bytes", group: "schedule")
+                    "invalid", "a schedule name must be 1 to \(Schedule.nameBytesMax) bytes long",
+                    group: "schedule")
             }
             let rule = try rule()
             let next: Timestamp? =
                 if case .once(let time) = rule { max(time, now) } else { rule.next(after: now) }
             guard let next else {
-                throw ActorError("invalid", "\(rule.description) never comes", group: "schedule")
+                throw ActorError(
+                    "invalid", "the schedule \(rule.description) would never fire", group: "schedule")
             }
             schedules.append(
                 .set(

@@ -18,15 +18,19 @@ enum UncalledMethods {
         // `Sg` is an optional, `t` the end of the parameters.
         if !creating.isEmpty, !creating.contains(where: { $0.contains("Sgt") }) {
             sentences.append(
-                "\(kind): nobody calls `onCreate` with an `Input`; write "
-                    + "`func onCreate(_ turn: inout Turn<Self>, input: Input?) throws`")
+                """
+                \(kind): `onCreate` has the wrong signature and would never be called; write `func \
+                onCreate(_ turn: inout Turn<Self>, input: Input?) throws`
+                """)
         }
         let running = methods(of: name, "3run")
         // A parameter without a label is `y`; a label begins with its length.
         if !running.isEmpty, running.allSatisfy({ $0.first?.isNumber == true }) {
             sentences.append(
-                "\(kind): nobody calls a `run` whose parameter has a label; write "
-                    + "`func run(_ workflow: inout Workflow<Self>) async throws`")
+                """
+                \(kind): `run` has a parameter label and would never be called; write `func run(_ \
+                workflow: inout Workflow<Self>) async throws`
+                """)
         }
         return sentences
     }

@@ -59,7 +59,7 @@ extension StepAttempt {
     fileprivate static var running: StepAttempt {
         guard let current else {
             // Whatever runs effects does so in an attempt.
-            preconditionFailure("an effect runs outside of a step")
+            preconditionFailure("a step's effect ran outside a step")
         }
         return current
     }

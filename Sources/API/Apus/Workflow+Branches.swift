@@ -142,7 +142,7 @@ extension Workflow {
     ) throws -> Value {
         guard case .completed(let value)? = result else {
             // `fork` has thrown otherwise.
-            preconditionFailure("a join that succeeds has a result of each branch, and a race one")
+            preconditionFailure("a join or race succeeded without a branch result")
         }
         return try record(of: fork).value(of: value, as: type)
     }

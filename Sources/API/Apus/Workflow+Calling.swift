@@ -42,7 +42,7 @@ extension Workflow {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
         guard let output = try await driver.call(name, in: scope, call, within: nil) else {
             // Only a deadline makes a call end without an answer.
-            preconditionFailure("the call \(name) has ended without an answer")
+            preconditionFailure("call \(name) ended without a response")
         }
         return try record(of: name).read(Output.self, from: output)
     }

@@ -40,7 +40,7 @@ extension Workflow {
     ) async throws -> Other.RunOutput where Other.RunOutput: Codable & Sendable {
         guard let output = try await end(name, of: try ActorAddress.of(kind, key), within: nil) else {
             // Only a deadline makes a call end without an answer.
-            preconditionFailure("the wait \(name) has ended without an answer")
+            preconditionFailure("wait \(name) ended without a result")
         }
         return try record(of: name).read(Other.RunOutput.self, from: output)
     }

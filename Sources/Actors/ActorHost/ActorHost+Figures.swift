@@ -20,13 +20,14 @@ extension ActorHost {
         }
         return [
             NodeFigure(
-                "apus_timer_lateness_seconds", .gauge, "How long the earliest timer has been due.",
+                "apus_timer_lateness_seconds", .gauge, "Time by which the earliest due timer is overdue.",
                 Double(all.timerMicros) / 1e6),
             NodeFigure(
-                "apus_commit_lag_seconds", .gauge, "The longest wait of a partition for its next commit.",
+                "apus_commit_lag_seconds", .gauge,
+                "Longest time that a partition has been waiting for its next commit.",
                 Double(all.commitMicros) / 1e6),
             NodeFigure(
-                "apus_uncommitted_records", .gauge, "Records that not all copies in sync have on disk.",
+                "apus_uncommitted_records", .gauge, "Records not yet on disk on every in-sync replica.",
                 Double(all.records)),
         ]
     }
@@ -54,10 +55,13 @@ extension ActorHost {
                 labels: ["kind": kind])
         }
         let gauges: [(String, String, Int)] = [
-            ("timers_pending", "Actors that are to be woken at a later time.", timers),
-            ("runs_stalled", "Runs that have stalled or were quarantined since the start.", stalled),
-            ("actors_unreadable", "Actors whose stored state this program cannot read.", unreadable),
-            ("backlog_bytes", "Records that are durable and not yet in the tables.", store.backlogBytes),
+            ("timers_pending", "Actors with a pending wake-up timer.", timers),
+            ("runs_stalled", "Runs that have stalled or been quarantined since the node started.", stalled),
+            ("actors_unreadable", "Actors whose stored state this program cannot decode.", unreadable),
+            (
+                "backlog_bytes", "Bytes of durable records not yet applied to the state store.",
+                store.backlogBytes
+            ),
         ]
         figures += gauges.map { NodeFigure("apus_\($0.0)", .gauge, $0.1, Double($0.2)) }
         let completed = total.runsEnded - total.runsFailed - total.runsCancelled
@@ -66,23 +70,30 @@ extension ActorHost {
         ]
         figures += ends.map { status, count in
             NodeFigure(
-                "apus_runs_ended_total", .counter, "Runs that have ended, by how.", Double(count),
+                "apus_runs_ended_total", .counter, "Finished runs, by outcome.", Double(count),
                 labels: ["status": status])
         }
         let counters: [(String, String, UInt64)] = [
-            ("records", "Records of turns, steps and waits.", total.records),
+            ("records", "Log records written for turns, steps and waits.", total.records),
             ("requests", "Requests to actors, from clients and other nodes.", total.requests),
-            ("step_attempts", "Attempts of steps that have begun.", total.steps),
-            ("step_failures", "Attempts of steps that have failed.", total.stepFailures),
-            ("actors_quarantined", "Actors whose code has cost too many threads.", total.quarantines),
-            ("actors_created", "Actors that came into being.", total.creations),
-            ("actor_wakes", "Actors that were read into memory.", total.wakes),
-            ("actor_hibernations", "Actors that have left memory.", total.hibernations),
-            ("schedule_firings", "Actions that came by a schedule.", total.firings),
-            ("replies_repeated", "Requests that were answered from the record.", total.repliesRepeated),
-            ("messages_sent", "Messages to other actors.", total.messagesSent),
-            ("messages_received", "Messages from other actors.", total.messagesReceived),
-            ("messages_undelivered", "Messages that no actor has taken.", total.messagesUndelivered),
+            ("step_attempts", "Step attempts started.", total.steps),
+            ("step_failures", "Step attempts that failed.", total.stepFailures),
+            (
+                "actors_quarantined",
+                "Actors quarantined because their code repeatedly trapped or blocked a thread.",
+                total.quarantines
+            ),
+            ("actors_created", "Actors created.", total.creations),
+            ("actor_wakes", "Actors loaded into memory.", total.wakes),
+            ("actor_hibernations", "Actors unloaded from memory.", total.hibernations),
+            ("schedule_firings", "Scheduled actions started.", total.firings),
+            (
+                "replies_repeated", "Duplicate requests that received the stored response.",
+                total.repliesRepeated
+            ),
+            ("messages_sent", "Messages sent to other actors.", total.messagesSent),
+            ("messages_received", "Messages received from other actors.", total.messagesReceived),
+            ("messages_undelivered", "Messages that could not be delivered.", total.messagesUndelivered),
         ]
         return figures + counters.map { NodeFigure("apus_\($0.0)_total", .counter, $0.1, Double($0.2)) }
     }

@@ -71,7 +71,7 @@ extension ActorHost {
     }
 
     private func unlisted(_ error: any Error) -> ActorError {
-        logger.error("actors cannot be listed: \(error)")
+        logger.error("cannot list actors: \(error)")
         return .internalError
     }
 

@@ -130,7 +130,7 @@ public final class ActorHost: ActorService {
             return nil
         }
         return ActorError(
-            "standstill", "\(standing.executor.name) stands still; the node's log says since when",
+            "standstill", "\(standing.executor.name) is blocked; see the node's log for details",
             group: "node")
     }
 

@@ -60,7 +60,8 @@ actor Census {
         }
         return gauges("apus_runs", "Stored runs, by kind and status.", "status", runs)
             + gauges(
-                "apus_oldest_message_age_seconds", "How long a message has waited to be taken.", "queue", ages
+                "apus_oldest_message_age_seconds", "Age of the oldest message waiting in a queue.", "queue",
+                ages
             )
     }
 

@@ -44,7 +44,7 @@ package enum ReplyRecord {
             writer.byte(3)
         case .created, .document, .timedOut:
             // Not effects: asking again is harmless, so they are never recorded.
-            preconditionFailure("\(reply) is no recorded reply")
+            preconditionFailure("\(reply) is not a stored response")
         }
         return writer.bytes
     }

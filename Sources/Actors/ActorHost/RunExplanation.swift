@@ -9,36 +9,40 @@ enum RunExplanation {
         let since = time(run.since)
         if let parking {
             return
-                "None of the actor's code has run since \(time(parking.since)), until somebody releases it: "
-                + parking.reason
+                "The actor has been parked since \(time(parking.since)) and runs no code until it is "
+                + "released: \(parking.reason)"
         }
         switch run.status {
-        case .pending: return "The run is about to begin."
+        case .pending: return "The run is about to start."
         case .running:
             return run.detail.isEmpty
-                ? "The run's code goes on." : "The run has been at \(run.detail) since \(since)."
-        case .sleeping: return "The run has slept since \(since), until \(time(next))."
+                ? "The run is executing." : "The run has been executing \(run.detail) since \(since)."
+        case .sleeping: return "The run has been sleeping since \(since) and wakes at \(time(next))."
         case .retrying:
-            return "The run has waited since \(since) for \(run.detail), which begins at \(time(next)); its "
-                + "history says why the last one failed."
+            return """
+                The run has been waiting since \(since) for \(run.detail), which starts at \
+                \(time(next)). See its history for the last failure.
+                """
         case .waiting:
-            var text = "The run has waited for \(run.detail) since \(since)"
-            if let next { text += ", until \(time(next)) at the latest" }
-            return text + (run.detail.hasPrefix("a message") ? "; whoever sends one lets it go on." : ".")
+            var text = "The run has been waiting for \(run.detail) since \(since)"
+            if let next { text += " (timeout at \(time(next)))" }
+            return text + (run.detail.hasPrefix("a message") ? ". Send a message to continue the run." : ".")
         case .rollingBack:
-            let cause = run.failure?.isCancellation == true ? "was cancelled" : "has failed"
-            return "The run \(cause), and what it did is being undone since \(since)."
+            let cause = run.failure?.isCancellation == true ? "was cancelled" : "failed"
+            return "The run \(cause) and has been rolling back since \(since)."
         case .paused:
-            return "The run has stood still since \(since), until somebody resumes it: \(run.detail)"
+            return "The run has been paused since \(since) and continues when you resume it: \(run.detail)"
         case .stalled:
-            return "The run has stood still since \(since), until the node has code that fits its history: "
-                + run.detail
-        case .completed: return "The run has completed at \(since)."
+            return "The run has been stalled since \(since) and needs code that is compatible with its "
+                + "history: \(run.detail)"
+        case .completed: return "The run completed at \(since)."
         case .cancelled: return "The run was cancelled at \(since)."
         case .failed:
-            return "The run has failed at \(since). `recover` lets it try again unless its steps were "
-                + "undone; `rewind` and `restart` go further back."
-        case .destroyed: return "The actor is gone."
+            return """
+                The run failed at \(since). Use `recover` to retry it (unless it was rolled back), \
+                `rewind` to return to an earlier step, or `restart` to start over.
+                """
+        case .destroyed: return "The actor was destroyed."
         }
     }
 

@@ -56,7 +56,7 @@ public struct ActionTurn: Hashable, Sendable {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
         guard version == Self.version else {
-            throw .version(what: "turn of an action", found: UInt64(version), newest: UInt64(Self.version))
+            throw .version(what: "action turn", found: UInt64(version), newest: UInt64(Self.version))
         }
         let time = try reader.varint()
         let value = try reader.blob()

@@ -191,11 +191,13 @@ public struct DeduplicationCore: Sendable {
         }
         let time = try reader.varint()
         if id.first == 0 {
-            guard id.count == 17 else { throw .invalid("a session's line has 17 bytes, not \(id.count)") }
+            guard id.count == 17 else {
+                throw .invalid("a session watermark ID must be 17 bytes, not \(id.count)")
+            }
             var idReader = ByteReader(id[1...])
             let session = SessionID(
                 high: try idReader.fixed(UInt64.self), low: try idReader.fixed(UInt64.self))
-            let floor = try reader.varint().countable("a session's line")
+            let floor = try reader.varint().countable("a session watermark")
             try reader.finish()
             restore(session, time) { $0.floor = floor }
             return
@@ -296,7 +298,7 @@ public enum RequestIdentityID: Hashable, Sendable {
             guard let key = String(validating: id[reader.offset...], as: UTF8.self) else { throw .notUTF8 }
             let message = Self.message(queue: queue, key: key, isAwaited: tag == 4)
             // It is what the item is stored under, so there must not be two of it.
-            guard message.encoded == id else { throw .invalid("a message's key in another form") }
+            guard message.encoded == id else { throw .invalid("a message key is not in canonical form") }
             return message
         case let tag:
             throw .unknown(what: "request identity", value: UInt64(tag))

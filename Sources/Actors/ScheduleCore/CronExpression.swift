@@ -26,14 +26,16 @@ public struct CronExpression: Hashable, Sendable {
         if words.count == 1, words[0].hasPrefix("@") {
             guard let fields = Self.nicknames[words[0]] else {
                 let known = Self.nicknames.keys.sorted().joined(separator: ", ").lowercased()
-                throw Fault("there is no \(text.prefix(40)); known are \(known)", in: text)
+                throw Fault("unknown shortcut \(text.prefix(40)); expected one of: \(known)", in: text)
             }
             words = fields.split(separator: " ").map(String.init)
         }
         guard words.count == 5 else {
             throw Fault(
-                "it has \(words.count) fields, and needs five: minute, hour, day of the month, month, day of "
-                    + "the week", in: text)
+                """
+                found \(words.count) fields, but expected five: minute, hour, day of the month, month, \
+                day of the week
+                """, in: text)
         }
         minutes = try Field.minute.bits(words[0], in: text)
         hours = try Field.hour.bits(words[1], in: text)
@@ -43,7 +45,7 @@ public struct CronExpression: Hashable, Sendable {
         // Sunday is 0 and 7.
         weekdays = (week | week >> 7) & 0x7F
         needsBothDays = Self.isAny(words[2]) || Self.isAny(words[4])
-        guard !isEmpty else { throw Fault("no month that it names has such a day", in: text) }
+        guard !isEmpty else { throw Fault("none of its months has that day", in: text) }
     }
 
     private static let nicknames = [
@@ -78,7 +80,7 @@ public struct CronExpression: Hashable, Sendable {
 
 extension CronExpression.Fault {
     init(_ reason: String, in text: String) {
-        description = "the cron expression \"\(text.prefix(100))\" cannot be used: \(reason)"
+        description = "invalid cron expression \"\(text.prefix(100))\": \(reason)"
     }
 }
 
@@ -130,7 +132,7 @@ private enum Field {
         var step = 1
         if sides.count == 2 {
             guard let number = Int(sides[1]), 1...range.upperBound ~= number else {
-                throw fault("the step \"\(sides[1])\" is not 1 to \(range.upperBound)", text)
+                throw fault("step \"\(sides[1])\" must be from 1 to \(range.upperBound)", text)
             }
             step = number
         }
@@ -166,12 +168,12 @@ private enum Field {
         guard text.utf8.allSatisfy({ 0x30...0x39 ~= $0 }), let number = Int(text), range ~= number else {
             let named = names.isEmpty ? "" : " or \(names[0]) to \(names[names.count - 1])"
             throw fault(
-                "\"\(text)\" is not \(range.lowerBound) to \(range.upperBound)\(named)", all)
+                "\"\(text)\" must be from \(range.lowerBound) to \(range.upperBound)\(named)", all)
         }
         return number
     }
 
     private func fault(_ reason: String, _ text: String) -> CronExpression.Fault {
-        CronExpression.Fault("in the field for the \(name), \(reason)", in: text)
+        CronExpression.Fault("in the \(name) field, \(reason)", in: text)
     }
 }

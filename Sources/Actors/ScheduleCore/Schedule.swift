@@ -80,7 +80,7 @@ public struct Schedule: Hashable, Sendable {
         let rule = try ScheduleRule.read(&reader)
         let (missed, overlap) = (try reader.byte(), try reader.byte())
         guard let missed = MissedTimes(rawValue: missed), let overlap = OverlappingTimes(rawValue: overlap)
-        else { throw .invalid("what a schedule says of times that are missed or overlap") }
+        else { throw .invalid("invalid policy for missed or overlapping firings") }
         let next = Timestamp(rawValue: try reader.varint())
         try reader.finish()
         return Schedule(
@@ -156,7 +156,7 @@ public struct Firing: Hashable, Sendable {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
         guard version == Self.version else {
-            throw .version(what: "firing of a schedule", found: UInt64(version), newest: UInt64(Self.version))
+            throw .version(what: "schedule firing", found: UInt64(version), newest: UInt64(Self.version))
         }
         let number = try reader.varint().countable("a firing's number")
         var firing = Firing(
@@ -173,7 +173,7 @@ public struct Firing: Hashable, Sendable {
             firing.outcome = .completed(output: output)
         case 3: firing.outcome = .failed(try reader.string())
         case 4: firing.outcome = .skipped
-        case let tag: throw .unknown(what: "outcome of a firing", value: UInt64(tag))
+        case let tag: throw .unknown(what: "firing outcome", value: UInt64(tag))
         }
         try reader.finish()
         return firing

@@ -18,7 +18,7 @@ public enum ScheduleRule: Hashable, Sendable {
 
     public static func repeating(_ interval: Duration, from time: Timestamp) throws(Fault) -> ScheduleRule {
         guard interval >= intervalMin else {
-            throw Fault(description: "an action comes at most once a second, not every \(interval)")
+            throw Fault(description: "a schedule interval must be at least one second, not \(interval)")
         }
         return .every(interval, from: time)
     }
@@ -26,7 +26,8 @@ public enum ScheduleRule: Hashable, Sendable {
     public static func cron(_ text: String, timeZone: String) throws(Fault) -> ScheduleRule {
         guard NamedZone(timeZone) != nil else {
             throw Fault(
-                description: "there is no time zone \"\(timeZone.prefix(60))\"; names are like Europe/Berlin")
+                description:
+                    "unknown time zone \"\(timeZone.prefix(60))\"; use an IANA name such as Europe/Berlin")
         }
         do { return .cron(try CronExpression(text), timeZone: timeZone) } catch {
             throw Fault(description: error.description)
@@ -103,14 +104,18 @@ extension ScheduleRule {
         case 1: return .once(at: Timestamp(rawValue: try reader.varint()))
         case 2:
             let micros = try reader.varint()
-            guard micros >= UInt64(intervalMin.wholeMicroseconds) else { throw .invalid("an interval") }
+            guard micros >= UInt64(intervalMin.wholeMicroseconds) else {
+                throw .invalid("invalid schedule interval")
+            }
             return .every(
                 .microseconds(Int64(clamping: micros)), from: Timestamp(rawValue: try reader.varint()))
         case 3:
             let text = try reader.string()
-            guard let expression = try? CronExpression(text) else { throw .invalid("a cron expression") }
+            guard let expression = try? CronExpression(text) else {
+                throw .invalid("invalid cron expression")
+            }
             return .cron(expression, timeZone: try reader.string())
-        case let tag: throw .unknown(what: "rule of a schedule", value: UInt64(tag))
+        case let tag: throw .unknown(what: "schedule rule", value: UInt64(tag))
         }
     }
 }

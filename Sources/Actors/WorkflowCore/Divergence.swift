@@ -41,17 +41,21 @@ public struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case .kind(let recorded, let asked):
             "at \(place) the history has a \(recorded) and the code asks for a \(asked)"
         case .unexpected(let asked, let recorded):
-            "at \(place) the code asks for a new \(asked), but the history has \(Self.list(recorded)) next; "
-                + "what is new here belongs behind `if try await workflow.version(\"…\", latest: 2) > 1`, "
-                + "and for what is gone stands `try await workflow.removed(\"…\", was: …)`"
+            """
+            at \(place) the code asks for a new \(asked), but the history has \(Self.list(recorded)) \
+            next; if you added an operation, guard it with `if try await workflow.version("…", latest: 2) \
+            > 1`; if you removed one, replace it with `try await workflow.removed("…", was: …)`
+            """
         case .unvisited(let recorded):
-            "\(place) ended, but the history also has \(Self.list(recorded)); for what is gone stands "
-                + "`try await workflow.removed(\"…\", was: …)`"
+            """
+            \(place) ended, but the history also has \(Self.list(recorded)); if you removed an operation, \
+            replace it with `try await workflow.removed("…", was: …)`
+            """
         case .branches(let recorded, let asked):
             "the history of \(place) has the branches \(Self.list(recorded)), "
                 + "and the code has \(Self.list(asked))"
         case .nameReused:
-            "the name \(place) is used twice in its scope\(places); give each operation a name of its own"
+            "the name \(place) is used twice in its scope\(places); give each operation a unique name"
         case .limit(let what): "at \(place): \(what)"
         }
     }

@@ -31,13 +31,20 @@ public enum RecoveryRefusal: Error, Hashable, Sendable, CustomStringConvertible 
     public var description: String {
         switch self {
         case .undone(let steps):
-            "what the run had done was undone (\(Self.list(steps))), so there is nothing to go on from; "
-                + "`restart` lets the run begin anew"
+            """
+            the run was rolled back (\(Self.list(steps))) and cannot be recovered; use `restart` to run \
+            it from the start
+            """
         case .hasHappened(let step):
-            "the effect of step \"\(step)\" has happened, and only its commit turn has failed: another "
-                + "attempt would do it twice"
+            """
+            the effect of step "\(step)" succeeded and only its commit turn failed; another attempt would \
+            repeat the effect
+            """
         case .messageTaken(let number, let branch):
-            "the branch \"\(branch)\" had taken message \(number), and another part of the run has it now"
+            """
+            branch "\(branch)" had received message \(number), which now belongs to another part of the \
+            run
+            """
         }
     }
 

@@ -26,16 +26,23 @@ public enum RewindRefusal: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .notFound(let name, let known):
-            "the history has no operation \"\(name)\"; the last ones are "
+            "the history has no operation \"\(name)\"; the most recent operations are "
                 + known.map { "\"\($0)\"" }.joined(separator: ", ")
         case .iterationOver(let path, let loop):
-            "the iteration of \"\(path)\" is over, and with what state it began is not recorded; go back to "
-                + "an operation of the last iteration, or to the loop \"\(loop)\" as a whole"
+            """
+            "\(path)" is in a finished iteration whose initial state is not recorded; rewind to an \
+            operation in the last iteration, or to the start of loop "\(loop)"
+            """
         case .branchesOver(let path, let fork):
-            "the branches around \"\(path)\" are over, and some were given up; go back to \"\(fork)\" as a "
-                + "whole"
+            """
+            "\(path)" is in a finished join or race with abandoned branches; rewind to the start of \
+            "\(fork)"
+            """
         case .undone(let step):
-            "the step \"\(step)\" was undone, so the run cannot go on behind it; go back to it, or further"
+            """
+            step "\(step)" was rolled back, so the run cannot resume after it; rewind to that step or an \
+            earlier one
+            """
         }
     }
 }

@@ -238,7 +238,7 @@ public struct WorkflowCore: Sendable {
             case .next(let deadline, var messages?) = entry.operation
         else {
             // Only `uncompletedMessages` gives such places out.
-            preconditionFailure("\(path(of: next)) has taken no message")
+            preconditionFailure("\(path(of: next)) has not received a message")
         }
         messages[index].requester = requester
         entry.operation = .next(deadline: deadline, taken: messages)

@@ -7,7 +7,7 @@ extension SQLRow {
 
     fileprivate func onlyValue<Value: Decodable>(as type: Value.Type) throws -> Value {
         guard values.count == 1 else {
-            let text = "a \(type) needs one column, and the result has \(values.count)"
+            let text = "decoding \(type) requires one column, but the result has \(values.count)"
             throw DecodingError.typeMismatch(type, .init(codingPath: [], debugDescription: text))
         }
         return try values[0].decode(type, path: [ColumnKey(stringValue: columns[0])])
@@ -60,7 +60,7 @@ private struct Columns<Key: CodingKey>: KeyedDecodingContainerProtocol {
     private func value(_ key: Key) throws -> SQLValue {
         if let value = row[key.stringValue] { return value }
         let names = row.columns.map { "\"\($0)\"" }.joined(separator: ", ")
-        let text = "the result has no column \"\(key.stringValue)\"; it has \(names)"
+        let text = "the result has no column \"\(key.stringValue)\"; its columns are \(names)"
         throw DecodingError.keyNotFound(key, .init(codingPath: [], debugDescription: text))
     }
 

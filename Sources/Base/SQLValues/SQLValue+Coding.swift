@@ -22,7 +22,8 @@ extension SQLValue {
         decoder.dateDecodingStrategy = .custom { decoder in
             let container = try decoder.singleValueContainer()
             if let date = SQLDate.date(from: try container.decode(String.self)) { return date }
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "the text is no date")
+            throw DecodingError.dataCorruptedError(
+                in: container, debugDescription: "the string is not a valid date")
         }
         return decoder
     }()
@@ -75,7 +76,7 @@ extension SQLValue {
 
     func mismatch(_ type: any Any.Type, _ path: [any CodingKey]) -> DecodingError {
         let place = path.first.map { "the column \"\($0.stringValue)\"" } ?? "the column"
-        let text = "\(place) holds \(typeName), which is no \(type)"
+        let text = "\(place) contains \(typeName), which cannot be decoded as \(type)"
         return .typeMismatch(type, .init(codingPath: path, debugDescription: text))
     }
 

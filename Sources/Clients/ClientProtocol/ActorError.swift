@@ -83,47 +83,47 @@ extension ActorError {
         // What a slash at the end of a path makes.
         let isCutOff = address.key.parts.count > 1 && address.key.parts.last == ""
         let hint = isCutOff ? "; the last part of its key is empty" : ""
-        return ActorError("not_found", "there is no actor \(address)" + hint, group: "actor")
+        return ActorError("not_found", "actor \(address) does not exist" + hint, group: "actor")
     }
     /// What somebody may have meant.
     private static func hint(_ name: String, _ known: [String]) -> String {
-        Spelling.nearest(to: name, among: known.sorted()).map { "; there is \"\($0)\"" } ?? ""
+        Spelling.nearest(to: name, among: known.sorted()).map { "; did you mean \"\($0)\"?" } ?? ""
     }
     public static func kindNotFound(_ kind: String, known: [String]) -> ActorError {
         ActorError(
-            "kind_not_found", "there is no actor kind \"\(kind)\"" + hint(kind, known), group: "actor",
+            "kind_not_found", "unknown actor kind \"\(kind)\"" + hint(kind, known), group: "actor",
             metadata: ["known": known.sorted().joined(separator: ", ")])
     }
     public static func actionNotFound(_ name: String, kind: ActorKind, known: [String]) -> ActorError {
         ActorError(
-            "action_not_found", "the kind \"\(kind)\" has no action \"\(name)\"" + hint(name, known),
+            "action_not_found", "kind \"\(kind)\" has no action \"\(name)\"" + hint(name, known),
             group: "actor",
             metadata: ["known": known.sorted().joined(separator: ", ")])
     }
     public static func queueUnknown(_ name: String, kind: ActorKind, known: [String]) -> ActorError {
         ActorError(
-            "unknown", "the kind \"\(kind)\" has no queue \"\(name)\"" + hint(name, known), group: "queue",
+            "unknown", "kind \"\(kind)\" has no queue \"\(name)\"" + hint(name, known), group: "queue",
             metadata: ["known": known.sorted().joined(separator: ", ")])
     }
     public static func eventUnknown(_ name: String, kind: ActorKind, known: [String]) -> ActorError {
         ActorError(
-            "unknown", "the kind \"\(kind)\" has no event \"\(name)\"" + hint(name, known), group: "event",
+            "unknown", "kind \"\(kind)\" has no event \"\(name)\"" + hint(name, known), group: "event",
             metadata: ["known": known.sorted().joined(separator: ", ")])
     }
     public static func queueFull(_ name: String, capacity: Int) -> ActorError {
         ActorError(
-            "full", "the queue \"\(name)\" holds \(capacity) messages, its capacity", group: "queue",
+            "full", "queue \"\(name)\" is full (capacity \(capacity)); retry later", group: "queue",
             metadata: ["capacity": String(capacity)])
     }
     public static func actionTimedOut(_ name: String, after limit: String) -> ActorError {
-        ActorError("action_timed_out", "the action \"\(name)\" took longer than \(limit)", group: "actor")
+        ActorError("action_timed_out", "action \"\(name)\" timed out after \(limit)", group: "actor")
     }
     public static func validation(_ message: String, field: String) -> ActorError {
         ActorError("validation_error", message, group: "actor", metadata: ["field": field])
     }
     public static func tooLarge(_ what: String, limit: Int) -> ActorError {
         ActorError(
-            "too_large", "\(what) is larger than \(limit) bytes", group: "message",
+            "too_large", "\(what) exceeds the limit of \(limit) bytes", group: "message",
             metadata: ["limit": String(limit)])
     }
     /// The feature needs a newer format version than the cluster has. Nothing was changed.
@@ -144,22 +144,22 @@ extension ActorError {
     /// A request whose sequence lies below what the session still remembers: its outcome is no longer known,
     /// and it is not executed again.
     public static let sessionExpired = ActorError(
-        "expired", "the outcome of this request is no longer remembered; it was not executed again",
+        "expired", "the result of this request has expired; the request was not executed again",
         group: "session")
     /// The client's time was over before the node began; nothing was done.
     public static let deadlineExceeded = ActorError(
-        "deadline_exceeded", "the client's time was over before the request was begun; nothing was done",
+        "deadline_exceeded", "the request timed out before it started and was not executed",
         group: "request")
     public static let cutOff = ActorError(
         "cut_off",
-        "the node reaches neither a majority of the voters nor all copies of any partition: it can "
-            + "serve nothing", group: "node")
+        "this node cannot reach a majority of the voters or all replicas of any partition; use another node",
+        group: "node")
     public static let stopping = ActorError("stopping", "the node is shutting down; try again", group: "node")
     public static let overloaded = ActorError(
-        "overloaded", "the node has too much work; try again", group: "node")
+        "overloaded", "the node is overloaded; try again later", group: "node")
     /// The actor lives on another node. Nothing was done, so any request may be sent elsewhere.
     public static let notOwner = ActorError(
-        "not_owner", "the actor lives on another node; nothing was done", group: "node")
+        "not_owner", "another node owns this actor; the request was not executed", group: "node")
     /// The actor lives on another node, and where.
     public static func redirect(to entry: RoutingMap.Entry, at address: String) -> ActorError {
         var error = notOwner
@@ -185,7 +185,7 @@ extension ActorError {
     }
     /// The actor has left this node while the request was under way; its outcome is unknown here.
     public static let moved = ActorError(
-        "moved", "the actor moved to another node; ask again under the same identity", group: "node")
+        "moved", "the actor moved to another node; retry with the same request ID", group: "node")
     /// The same, of a request that came without an identity and was given one: whoever passed it on finds its
     /// outcome under that key at the next owner.
     public static func moved(as key: String) -> ActorError {
@@ -196,12 +196,14 @@ extension ActorError {
     /// The node was told to take part in a cluster, and belongs to none yet; nothing was done.
     public static let notMember = ActorError(
         "not_member",
-        "this node is not a member of a cluster yet: found one with `apus cluster init`, or let the node "
-            + "join one with `apus cluster join`", group: "node")
+        """
+        this node is not a cluster member yet; run `apus cluster init` to bootstrap a cluster or `apus \
+        cluster join` to join one
+        """, group: "node")
     /// The node is a member, and on its way into its cluster; nothing was done.
     public static let startingInCluster = ActorError(
-        "starting", "the node takes part in its cluster in a moment; try again", group: "node")
+        "starting", "the node is still connecting to its cluster; try again", group: "node")
     /// Any error of user code that is not an `ActorError`. The log has the detail under the same request.
     public static let internalError = ActorError(
-        "internal_error", "the actor's code failed; the node's log says how", group: "internal")
+        "internal_error", "the actor's code failed; see the node's log for details", group: "internal")
 }

@@ -17,7 +17,7 @@ public struct ActorFilter: Hashable, Sendable {
         let known = statusNames.first { $0.lowercased() == text.lowercased() }
         if let known { return known }
         let names = statusNames.joined(separator: ", ")
-        throw .validation("there is no status \"\(text.prefix(40))\"; known are: \(names)", field: "status")
+        throw .validation("unknown status \"\(text.prefix(40))\"; expected one of: \(names)", field: "status")
     }
 
     /// The statuses of runs that neither stand still nor have ended.
@@ -44,7 +44,7 @@ public struct ActorFilter: Hashable, Sendable {
         for name in names where !(["kind", "key"] + fieldNames).contains(name) {
             let known = fieldNames.joined(separator: ", ")
             throw .validation(
-                "there is no field \"\(name.prefix(40))\"; known are: \(known)", field: "fields")
+                "unknown field \"\(name.prefix(40))\"; expected one of: \(known)", field: "fields")
         }
         return names
     }

@@ -12,11 +12,11 @@ public struct CBORError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         let what =
             switch reason {
-            case .truncated: "cut off"
-            case .trailingBytes: "followed by something else"
+            case .truncated: "truncated"
+            case .trailingBytes: "followed by extra data"
             case .tooDeep: "nested deeper than \(JSONScanner.depthMax) levels"
-            case .notUTF8: "not UTF-8"
-            case .tooLarge: "too large as JSON"
+            case .notUTF8: "not valid UTF-8"
+            case .tooLarge: "too large when converted to JSON"
             case .unsupported(let what): what
             }
         return "CBOR \(what) at byte \(offset)"
@@ -65,7 +65,7 @@ public struct CBORReader {
             for _ in 0..<(1 << (information - 24)) { value = value << 8 | UInt64(try byte()) }
             return value
         case 31: return nil
-        default: throw error(.unsupported("with a reserved head"))
+        default: throw error(.unsupported("with a reserved initial byte"))
         }
     }
 
@@ -96,7 +96,7 @@ public struct CBORReader {
     }
 
     private func definite(_ argument: UInt64?) throws(CBORError) -> UInt64 {
-        guard let argument else { throw error(.unsupported("with a length that is not one")) }
+        guard let argument else { throw error(.unsupported("with an invalid length")) }
         return argument
     }
 
@@ -108,7 +108,7 @@ public struct CBORReader {
         case (25, let bits?): try append(Double(Float16(bitPattern: UInt16(truncatingIfNeeded: bits))))
         case (26, let bits?): try append(Double(Float(bitPattern: UInt32(truncatingIfNeeded: bits))))
         case (27, let bits?): try append(Double(bitPattern: bits))
-        default: throw error(.unsupported("with a simple value that JSON has not"))
+        default: throw error(.unsupported("simple value without a JSON equivalent"))
         }
     }
 
@@ -124,7 +124,7 @@ public struct CBORReader {
         var joined: [UInt8] = []
         while !isAtBreak {
             let head = try byte()
-            guard head >> 5 == major else { throw error(.unsupported("piece of another kind")) }
+            guard head >> 5 == major else { throw error(.unsupported("string chunk of the wrong type")) }
             joined += try take(try definite(try self.argument(head & 0x1F)))
         }
         index += 1
@@ -164,7 +164,7 @@ public struct CBORReader {
         while try isMore(done, of: count) {
             if done > 0 { json.append(UInt8(ascii: ",")) }
             let head = try byte()
-            guard head >> 5 == 3 else { throw error(.unsupported("map with a name that is no text")) }
+            guard head >> 5 == 3 else { throw error(.unsupported("map with a key that is not a string")) }
             try appendText(try argument(head & 0x1F))
             json.append(UInt8(ascii: ":"))
             try value(depth: depth + 1)

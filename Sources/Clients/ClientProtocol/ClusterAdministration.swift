@@ -25,8 +25,10 @@ public struct NoCluster: ClusterAdministration {
     public init() {}
 
     private static let sentence =
-        "this node was started alone, with data of its own: to take part in a cluster, start it with --mesh "
-        + "and an empty data directory"
+        """
+        this node is running as a single node; to add it to a cluster, start it with --mesh and an empty \
+        data directory
+        """
 
     public func perform(
         _ operation: ClusterOperation, _ body: Payload

@@ -16,7 +16,7 @@ public enum FrameError: Error, Hashable, Sendable, CustomStringConvertible {
         case .malformed(let error): "the message is \(error)"
         case .unknownType(let name?): "unknown frame type \"\(name.prefix(40))\""
         case .unknownType(nil): "the frame has no type"
-        case .field(let name): "the member \"\(name)\" is absent or malformed"
+        case .field(let name): "member \"\(name)\" is missing or malformed"
         case .address(let error): error.description
         }
     }

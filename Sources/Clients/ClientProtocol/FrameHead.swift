@@ -94,7 +94,7 @@ extension ActorError {
     /// There is an answer, and no client could read it.
     static func unreadable(_ why: String) -> ActorError {
         ActorError(
-            "unreadable_reply", "the request was performed, and its answer cannot be read: \(why)",
+            "unreadable_reply", "the request was executed, but its response cannot be decoded: \(why)",
             group: "internal")
     }
 
@@ -102,7 +102,7 @@ extension ActorError {
     public static func tooDeep(_ what: String) -> ActorError {
         ActorError(
             "too_deep",
-            "\(what) has more than \(JSONScanner.valueDepthMax) arrays and objects inside of each other",
+            "\(what) has more than \(JSONScanner.valueDepthMax) levels of nested arrays and objects",
             group: "message", metadata: ["limit": String(JSONScanner.valueDepthMax)])
     }
 }

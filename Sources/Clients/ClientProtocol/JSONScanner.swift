@@ -10,12 +10,12 @@ public struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         let what =
             switch reason {
-            case .syntax: "not JSON"
-            case .notUTF8: "not UTF-8"
+            case .syntax: "not valid JSON"
+            case .notUTF8: "not valid UTF-8"
             case .tooDeep: "nested deeper than \(JSONScanner.depthMax) levels"
-            case .truncated: "cut off"
-            case .trailingBytes: "followed by something else"
-            case .duplicateMember: "holding a member twice"
+            case .truncated: "truncated"
+            case .trailingBytes: "followed by extra data"
+            case .duplicateMember: "ambiguous: duplicate member"
             }
         return "\(what) at byte \(offset)"
     }

@@ -20,10 +20,10 @@ public struct MessageOptions: Hashable, Sendable {
     /// Fails with `actor.validation_error` for what is out of its range.
     public func validate() throws(ActorError) {
         guard priority <= Self.priorityMax else {
-            throw .validation("priority must be 0 to \(Self.priorityMax)", field: "priority")
+            throw .validation("priority must be between 0 and \(Self.priorityMax)", field: "priority")
         }
         if let key = deduplicationKey, !(1...Self.keyBytesMax ~= key.utf8.count) {
-            throw .validation("the key must have 1 to \(Self.keyBytesMax) bytes", field: "dedupKey")
+            throw .validation("the key must be 1 to \(Self.keyBytesMax) bytes long", field: "dedupKey")
         }
     }
 }

@@ -31,7 +31,8 @@ public struct NodeFigure: Hashable, Sendable {
     ///   - time: in seconds since 1970.
     public static func certificateExpiry(_ use: String, _ time: Double) -> NodeFigure {
         NodeFigure(
-            "apus_certificate_expiry_timestamp_seconds", .gauge, "When a certificate of the node ends.", time,
+            "apus_certificate_expiry_timestamp_seconds", .gauge,
+            "Expiry time of a node certificate, as a Unix timestamp.", time,
             labels: ["certificate": use])
     }
 

@@ -113,12 +113,12 @@ extension Steering {
         if document != .null {
             let members: [String: JSONSlice]
             do throws(JSONError) { members = try JSONSlice.members(of: bytes.span) } catch {
-                throw .validation("the request's body is \(error)", field: "body")
+                throw .validation("the request body is \(error)", field: "body")
             }
             for field in ["by", "reason", "step", "schedule", "piece", "source"] {
                 guard let slice = members[field], !slice.isNull(in: bytes.span) else { continue }
                 guard let text = slice.string(in: bytes.span) else {
-                    throw .validation("\(field) must be a text", field: field)
+                    throw .validation("\(field) must be a string", field: field)
                 }
                 texts[field] = text
             }
@@ -141,13 +141,15 @@ extension Steering {
         case "cancel": command = .cancel(undoing: flags["rollback"] ?? false)
         case "rewind":
             guard let step = texts["step"], !step.isEmpty else {
-                throw .validation("step must name an operation of the run", field: "step")
+                throw .validation(
+                    "\"step\" must be the name of an operation in the run's history", field: "step")
             }
             command = .rewind(step: step, isPreview: flags["preview"] ?? false)
         case "restart": command = .restart(input: input)
         case "unschedule":
             guard let schedule = texts["schedule"], !schedule.isEmpty else {
-                throw .validation("schedule must name a schedule of the actor", field: "schedule")
+                throw .validation(
+                    "\"schedule\" must be the name of one of the actor's schedules", field: "schedule")
             }
             command = .unschedule(name: schedule)
         case "read-image": command = .readImage(piece: texts["piece"].flatMap { UInt64($0) } ?? 0)

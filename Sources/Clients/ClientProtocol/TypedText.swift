@@ -25,14 +25,15 @@ public enum TypedText {
         guard error.reason == .syntax, bytes.indices.contains(error.offset) else { return "\(error)" }
         let hint: String? =
             switch bytes[error.offset] {
-            case UInt8(ascii: "'"): "texts stand in double quotes"
+            case UInt8(ascii: "'"): "strings must be enclosed in double quotes"
             case UInt8(ascii: "}") where isAfterComma(error.offset, bytes),
                 UInt8(ascii: "]") where isAfterComma(error.offset, bytes):
-                "the comma before it is one too many"
-            case UInt8(ascii: "/"), UInt8(ascii: "#"): "JSON has no comments"
+                "remove the trailing comma"
+            case UInt8(ascii: "/"), UInt8(ascii: "#"): "JSON does not allow comments"
             case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"):
                 isForm(bytes)
-                    ? "it looks like a form, NAME=VALUE; needed is JSON" : "texts stand in double quotes"
+                    ? "expected JSON, but found form data (NAME=VALUE)"
+                    : "strings must be enclosed in double quotes"
             default: nil
             }
         return hint.map { "\(error): \($0)" } ?? "\(error)"

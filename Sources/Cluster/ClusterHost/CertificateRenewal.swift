@@ -34,7 +34,7 @@ actor CertificateRenewal {
             while true {
                 try await Task.sleep(for: pause)
                 do { try await askIfDue() } catch {
-                    logger.error("the certificate cannot be renewed: \(error)")
+                    logger.error("cannot renew the certificate: \(error)")
                 }
                 pause = min(pause * 2, Self.pauseMax)
             }
@@ -70,7 +70,7 @@ actor CertificateRenewal {
             let request = CertificateRequest(der: parts[0])
             guard let issued = try directory.renewCertificate(of: node, request, at: now) else { return }
             await send(ClusterFrames.renewalAnswer, [issued.certificate.der, issued.authority.der], to: node)
-        } catch { logger.error("a renewal of a certificate with node \(node.rawValue) failed: \(error)") }
+        } catch { logger.error("certificate renewal with node \(node.rawValue) failed: \(error)") }
     }
 
     private func take(_ certificate: Certificate, _ authority: Certificate) async throws {
@@ -79,7 +79,7 @@ actor CertificateRenewal {
         try directory.replace(new)
         nextKey = nil
         try await transport.renew(new)
-        logger.notice("this node has a new key and certificate")
+        logger.notice("renewed this node's key and certificate")
     }
 
     private func send(_ kind: FrameKind, _ parts: [[UInt8]], to node: NodeID) async {

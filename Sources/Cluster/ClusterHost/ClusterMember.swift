@@ -165,7 +165,7 @@ public final class ClusterMember: Sendable {
                 onFailure(failure)
             }
             router.setOnTurnedAway { reason in
-                logger.critical("this node stops: \(reason)")
+                logger.critical("stopping this node: \(reason)")
                 failure.tell(reason)
             }
             let control = try Self.control(

@@ -15,11 +15,12 @@ extension ClusterService {
         }
         return await local.figures() + [
             NodeFigure(
-                "apus_partitions_at_risk", .gauge, "Partitions of the cluster that lack a live copy in sync.",
+                "apus_partitions_at_risk", .gauge,
+                "Partitions in the cluster with fewer live in-sync replicas than required.",
                 Double(atRisk ?? 0)),
             NodeFigure("apus_partitions_owned", .gauge, "Partitions that this node owns.", Double(owned)),
             NodeFigure(
-                "apus_partitions_without_owner", .gauge, "Partitions of the cluster that nobody serves.",
+                "apus_partitions_without_owner", .gauge, "Partitions in the cluster that have no owner.",
                 Double(partitions.count { $0.owner == nil })),
         ]
     }

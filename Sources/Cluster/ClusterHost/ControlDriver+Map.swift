@@ -41,7 +41,8 @@ extension ControlDriver {
         addresses[node.id] = text
         let address = MeshAddress(text)
         if address == nil {
-            setup.logger.error("node \(node.id.rawValue) advertises \"\(text)\", which is no host and port")
+            setup.logger.error(
+                "node \(node.id.rawValue) advertises \"\(text)\", which is not a valid HOST:PORT address")
         }
         // The map may be older than the node's last move, and what an operator has configured is never given
         // up.
@@ -63,7 +64,7 @@ extension ControlDriver {
             map, group: server.group, isLeader: server.isLeader && client.life != nil,
             evidence: server.isLeader ? evidence : [:], unfit: server.isLeader ? server.unfit : [])
         for decision in decisions ?? [] {
-            setup.logger.info("the control plane's leader decides: \(decision)")
+            setup.logger.info("control plane leader decision: \(decision)")
             switch decision {
             // What becomes of it shows in the map, and what does not is decided again.
             case .propose(let commands): propose(commands) { _ in }
@@ -73,7 +74,10 @@ extension ControlDriver {
             case .spare(let nodes):
                 let names = nodes.map { "\($0.rawValue)" }.joined(separator: ", ")
                 setup.logger.error(
-                    "so many nodes seem to be down that \(names) are not declared so: is this node cut off?")
+                    """
+                    not declaring \(names) down because too many nodes are unreachable; check this node's \
+                    network connection
+                    """)
             }
         }
     }
@@ -93,7 +97,7 @@ extension ControlDriver {
     func receivedHandovers(_ frame: Frame, from peer: MeshPeer) {
         guard !hasEnded, client.map?.voters.holds(peer.node) == true else { return }
         do { take(client.handle(.handOver(try Handover.decode(frame.payload)))) } catch {
-            setup.logger.error("node \(peer.node.rawValue) sent what cannot be read: \(error)")
+            setup.logger.error("cannot decode a message from node \(peer.node.rawValue): \(error)")
         }
         settle()
     }

@@ -12,8 +12,11 @@ extension ControlDriver {
             setup.logger.log(
                 level: meter.standsStill ? .critical : .notice,
                 meter.standsStill
-                    ? "the disk has not answered for \(HealthMeter.standstill): this node falls silent"
-                    : "the disk answers again")
+                    ? """
+                    the disk has not responded for \(HealthMeter.standstill); this node stops \
+                    sending heartbeats
+                    """
+                    : "the disk is responding again")
         }
         client.standsStill = meter.standsStill
         // Nobody else can find the leader down.

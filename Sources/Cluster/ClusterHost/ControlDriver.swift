@@ -149,7 +149,7 @@ public actor ControlDriver: ControlPlane {
         guard !hasEnded else { return }
         end()
         if isLeaving, case .refused = failure { return }
-        setup.logger.critical("this node stops: \(failure)")
+        setup.logger.critical("stopping this node: \(failure)")
         setup.onFailure(failure)
     }
 
@@ -227,7 +227,7 @@ public actor ControlDriver: ControlPlane {
                 take(server.handle(.raft(message), time: time))
             }
         } catch {
-            setup.logger.error("node \(peer.node.rawValue) sent what cannot be read: \(error)")
+            setup.logger.error("cannot decode a message from node \(peer.node.rawValue): \(error)")
         }
         settle()
     }
@@ -309,7 +309,7 @@ public actor ControlDriver: ControlPlane {
             case .send(let request, let peer): ask(request, peer)
             case .persistIncarnation(let life): persist(life)
             case .registered(let life):
-                setup.logger.info("this process is \(life)")
+                setup.logger.info("registered as \(life)")
                 if let map = client.map { setup.onRegistered(life, map) }
             case .mapChanged: follow()
             case .handOver(let partition, let epoch, let stage): setup.onHandover(partition, epoch, stage)

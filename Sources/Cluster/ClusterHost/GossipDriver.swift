@@ -91,7 +91,7 @@ public actor GossipDriver {
             }
             handle(.message(message))
         } catch {
-            logger.error("node \(peer.node.rawValue) sent gossip that cannot be read: \(error)")
+            logger.error("cannot decode gossip from node \(peer.node.rawValue): \(error)")
         }
     }
 
@@ -126,16 +126,16 @@ public actor GossipDriver {
             transport.assumeIsolated { _ = $0.send(frame, to: node, on: .control) }
         case .changed(let node, let status):
             let level: Logger.Level = status.state == .unreachable ? .warning : .info
-            logger.log(level: level, "node \(node.rawValue) seems \(status.state)")
+            logger.log(level: level, "node \(node.rawValue) appears to be \(status.state)")
         case .accused(let accuser):
-            let name = accuser.map { "node \($0.rawValue)" } ?? "somebody"
-            logger.info("\(name) found this node silent, and is told that it is not")
+            let name = accuser.map { "node \($0.rawValue)" } ?? "another node"
+            logger.info("\(name) suspected this node of having failed; refuting")
         case .loneliness(let isLonely):
             logger.warning(
-                isLonely ? "no other node answers this one" : "other nodes answer this one again")
-        case .stalled(let duration): logger.warning("this process stood still for \(duration)")
+                isLonely ? "no other node is responding" : "other nodes are responding again")
+        case .stalled(let duration): logger.warning("this process was suspended for \(duration)")
         case .succeeded(let incarnation):
-            logger.warning("others know a later start of this node, number \(incarnation.rawValue)")
+            logger.warning("other nodes know a later incarnation (\(incarnation.rawValue)) of this node")
         }
     }
 }

@@ -63,7 +63,10 @@ final class MemberEnvironment: ReplicaEnvironment {
 
     func damaged(_ partition: PartitionID, _ reason: String) {
         logger.critical(
-            "partition \(partition.rawValue) of this node is damaged (\(reason)) and waits for a snapshot")
+            """
+            the local replica of partition \(partition.rawValue) is corrupt (\(reason)); waiting for a \
+            snapshot
+            """)
     }
 
     // MARK: Other nodes
@@ -87,7 +90,7 @@ final class MemberEnvironment: ReplicaEnvironment {
 
     func propose(_ commands: [Command], for requests: [MembershipRequest]) {
         for request in requests {
-            logger.info("this node proposes \(request.change) for partition \(request.partition.rawValue)")
+            logger.info("proposing \(request.change) for partition \(request.partition.rawValue)")
         }
         control.assumeIsolated { [weak replicas] control in
             control.propose(commands) { [weak replicas] outcomes in
@@ -100,9 +103,9 @@ final class MemberEnvironment: ReplicaEnvironment {
     func handOver(_ partition: PartitionID, to life: NodeLife, by command: Command) {
         logger.warning(
             """
-            node \(life.node.rawValue) has more of partition \(partition.rawValue) than this node and is to \
-            own it; if this node's directory was restored from an image or a copy, stop it, and let it begin \
-            with an empty one
+            node \(life.node.rawValue) has newer records of partition \(partition.rawValue) and will take \
+            ownership; if this node's data directory was restored from a disk image or copy, restart the \
+            node with an empty directory
             """)
         control.assumeIsolated { $0.propose([command]) { _ in } }
     }
@@ -119,12 +122,12 @@ final class MemberEnvironment: ReplicaEnvironment {
     }
 
     func serve(_ partition: PartitionID, in epoch: Epoch) {
-        logger.info("this node serves partition \(partition.rawValue) in epoch \(epoch.rawValue)")
+        logger.info("serving partition \(partition.rawValue) in epoch \(epoch.rawValue)")
         events.append(.serve(partition, epoch))
     }
 
     func standDown(_ partition: PartitionID, in epoch: Epoch) {
-        logger.info("this node no longer owns partition \(partition.rawValue), epoch \(epoch.rawValue)")
+        logger.info("no longer serving partition \(partition.rawValue) (epoch \(epoch.rawValue))")
         events.append(.standDown(partition, epoch))
         snapshots.assumeIsolated { $0.standDown(partition) }
     }

@@ -25,26 +25,37 @@ public enum MemberFailure: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .refused(.staleLife), .refused(.notUp):
-            "the cluster has ended this life of the node: it was declared down, or another process runs with "
-                + "its directory; if there is no other one, start again to go on in the next life"
+            """
+            the cluster declared this node down, or another process is using its data directory; make \
+            sure that no other process is, then restart the node
+            """
         case .refused(let refusal): "\(refusal)"
         case .replaced(let reason):
-            "the cluster knows a later start of this node (\(reason.prefix { $0 != ":" })): this data "
-                + "directory is an old copy, or a copy of it runs elsewhere; stop that one if there is one, "
-                + "and start this node with an empty data directory (--data) so that it joins anew"
+            """
+            the cluster knows a later incarnation of this node (\(reason.prefix { $0 != ":" })): this \
+            data directory is outdated, or a copy of it is in use elsewhere; stop any node that uses a \
+            copy, then start this node with an empty data directory (--data) to rejoin
+            """
         case .alreadyRuns(let reason):
-            "this node runs already (\(reason.prefix { $0 != ":" })): this data directory is a copy of a "
-                + "running node's; leave that one as it is, and start this node with an empty data directory "
-                + "(--data) so that it joins anew"
+            """
+            this node is already running (\(reason.prefix { $0 != ":" })): this data directory is a copy \
+            of a running node's directory; start this node with an empty data directory (--data) to join \
+            as a new node
+            """
         case .removed(let reason): reason
         case .contradiction(let reason):
-            "the control plane contradicts what this node knows (\(reason)); do not restart it before the "
-                + "voters' disks were checked"
+            """
+            the control plane's state conflicts with this node's state (\(reason)); check the voters' \
+            disks before you restart this node
+            """
         case .consensus(let reason):
-            "the control plane's log cannot go on (\(reason)); check the disk, then restart"
+            "the control plane's log failed (\(reason)); check the disk, then restart the node"
         case .store(let error): "\(error)"
         case .identity(let reason):
-            "the start cannot be written to the data directory (\(reason)); check the disk, then restart"
+            """
+            cannot record the new incarnation in the data directory (\(reason)); check the disk, then \
+            restart the node
+            """
         }
     }
 }
@@ -59,8 +70,11 @@ public enum ControlFailure: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .unknownOutcome:
-            "nobody answered in time whether the change was made; look at the cluster before trying again"
-        case .stopped: "this node has left the cluster's control plane; ask another one"
+            """
+            the request timed out and the change may have been applied; check `apus status` before you \
+            retry
+            """
+        case .stopped: "this node has left the cluster's control plane; use another node"
         }
     }
 }

@@ -56,7 +56,7 @@ actor MeshCarrier: PartitionCarrier {
         nextID += 1
         let frame = Frame(ClusterFrames.messages, MailFrame(id: nextID, batch.encoded()).encoded())
         let outcome = transport.assumeIsolated { $0.send(frame, to: node, on: .data) }
-        if case .invalid(let reason) = outcome { logger.error("messages cannot be carried: \(reason)") }
+        if case .invalid(let reason) = outcome { logger.error("cannot send actor messages: \(reason)") }
         guard outcome == .queued else { return done(.unavailable) }
         pending[nextID] = Pending(node: node, done: done)
         counts[node, default: 0] += 1
@@ -79,7 +79,7 @@ actor MeshCarrier: PartitionCarrier {
                 finish(mail.id, try BatchResult.decode(mail.bytes))
             }
         } catch {
-            logger.error("node \(node.rawValue) sent messages that cannot be read: \(error)")
+            logger.error("cannot decode actor messages from node \(node.rawValue): \(error)")
         }
     }
 

@@ -84,7 +84,7 @@ final class MeshEventRouter: Sendable {
             lines.replicas.assumeIsolated { $0.linkChanged(peer.node) }
             lines.service.retry()
         case .disconnected(let peer, let reason):
-            logger.info("lane \(peer.lane) to node \(peer.node.rawValue) ended: \(reason)")
+            logger.info("lane \(peer.lane) to node \(peer.node.rawValue) closed: \(reason)")
             note(reason, lines)
             if peer.lane == .control {
                 lines.control.assumeIsolated { $0.disconnected(peer.node) }
@@ -99,16 +99,16 @@ final class MeshEventRouter: Sendable {
             lines.carrier.assumeIsolated { $0.disconnected(peer.node) }
         case .dialFailed(let node, let address, let lane, let reason, _):
             if let node { lines.control.assumeIsolated { $0.dialFailed(node, at: address, reason) } }
-            let name = node.map { "node \($0.rawValue)" } ?? "somebody"
+            let name = node.map { "node \($0.rawValue)" } ?? "a node"
             // What only a person can change is told aloud; it is tried again seldom.
             logger.log(
                 level: reason.needsOperator ? .warning : .debug,
-                "\(name) cannot be reached at \(address) on lane \(lane): \(reason)")
+                "cannot reach \(name) at \(address) on lane \(lane): \(reason)")
             note(reason, lines)
         case .rejected(let address, let reason):
             logger.log(
                 level: reason.isOrdinary ? .debug : .warning,
-                "a connection from \(address) was turned away: \(reason)")
+                "rejected a connection from \(address): \(reason)")
             note(reason, lines)
         case .backPressure, .stopped: break
         }

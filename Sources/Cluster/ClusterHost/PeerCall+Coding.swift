@@ -110,7 +110,7 @@ extension ByteReader {
             identity = .session(
                 session, sequence: sequence, acknowledged: try varint().countable("a request's number"))
         case 2: identity = .key(try string())
-        case let kind: throw .unknown(what: "identity of a request", value: UInt64(kind))
+        case let kind: throw .unknown(what: "request identity", value: UInt64(kind))
         }
         return ActorRequest(
             target: target, operation: try operation(), identity: identity, timeLeftMillis: timeLeft)
@@ -135,7 +135,7 @@ extension ByteReader {
             let timeout = try optional { reader throws(WireError) in try reader.varint() }
             return .request(queue: queue, body: body, timeoutMillis: timeout, options: try options())
         case 8: return .destroy
-        case let kind: throw .unknown(what: "operation of a request", value: UInt64(kind))
+        case let kind: throw .unknown(what: "request operation", value: UInt64(kind))
         }
     }
 
@@ -176,7 +176,7 @@ extension ByteReader {
         let code = try string()
         let message = try string()
         var metadata: [String: String] = [:]
-        for _ in 0..<(try count("facts of an error", limit: 256)) {
+        for _ in 0..<(try count("error metadata", limit: 256)) {
             let key = try string()
             metadata[key] = try string()
         }

@@ -151,7 +151,7 @@ package struct PeerAnswer: Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> PeerAnswer {
         var reader = ByteReader(bytes)
-        let id = try reader.beginning("answer between nodes", newest: version)
+        let id = try reader.beginning("response between nodes", newest: version)
         let body: Body
         switch try reader.byte() {
         case 1: body = .reply(try reader.reply())
@@ -162,7 +162,7 @@ package struct PeerAnswer: Sendable {
             let payload = Payload(try reader.blob())
             let position = try reader.string()
             body = .event(payload, at: position, isPartial: try reader.bool())
-        case let kind: throw .unknown(what: "answer between nodes", value: UInt64(kind))
+        case let kind: throw .unknown(what: "response between nodes", value: UInt64(kind))
         }
         try reader.finish()
         return PeerAnswer(id: id, body: body)

@@ -86,7 +86,7 @@ actor PeerExchange {
         switch send(PeerCall(id: id, body: body), to: node) {
         case .queued: break
         case .invalid(let reason):
-            logger.error("a request cannot be carried to node \(node.rawValue): \(reason)")
+            logger.error("cannot forward a request to node \(node.rawValue): \(reason)")
             then(.answered(.failure(.tooLarge("the request", limit: Frame.payloadBytesMax))))
             return nil
         case .full, .notConnected:
@@ -151,7 +151,7 @@ actor PeerExchange {
                 perform(try PeerCall.decode(frame.payload), for: node)
             }
         } catch {
-            logger.error("node \(node.rawValue) sent what cannot be read: \(error)")
+            logger.error("cannot decode a message from node \(node.rawValue): \(error)")
         }
     }
 
@@ -307,8 +307,8 @@ actor PeerExchange {
         case .full: return false
         case .queued, .notConnected: return true
         case .invalid(let reason):
-            logger.error("an answer cannot be carried to node \(node.rawValue): \(reason)")
-            let error = ActorError.tooLarge("the answer", limit: Frame.payloadBytesMax)
+            logger.error("cannot send a response to node \(node.rawValue): \(reason)")
+            let error = ActorError.tooLarge("the response", limit: Frame.payloadBytesMax)
             let isOfSubscription = served[node]?.subscriptions[answer.id] != nil
             let body: PeerAnswer.Body = isOfSubscription ? .ending(error) : .failure(error)
             return trySend(PeerAnswer(id: answer.id, body: body), to: node)

@@ -157,7 +157,7 @@ actor ReplicaLoop {
         do {
             replication?.receive(try ReplicationFrame.decode(bytes), from: sender, now: now)
         } catch {
-            logger.error("node \(sender.node.rawValue) sent records that cannot be read: \(error)")
+            logger.error("cannot decode records from node \(sender.node.rawValue): \(error)")
         }
         finishSoon()
     }

@@ -108,7 +108,8 @@ final class RoutedCall: Sendable {
 extension ActorError {
     /// The actor's partition has no owner that could be reached for some time.
     static let unserved = ActorError(
-        "unavailable", "nobody serves the actor's partition at the moment; nothing was done, try again",
+        "unavailable",
+        "the actor's partition has no owner at the moment; the request was not executed, try again",
         group: "node")
 
     /// Whether another node may take the request, or this one later: nothing was done.

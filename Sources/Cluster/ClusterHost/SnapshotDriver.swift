@@ -134,7 +134,11 @@ actor SnapshotDriver {
                 replica: wish.replica, sender: SnapshotSender(header), reader: reader)
             if isLinked(wish.replica.node) { handle(.linkUp, of: header.id) }
         case .failure(let error):
-            logger.error("no snapshot of partition \(wish.partition.rawValue) for \(wish.replica): \(error)")
+            logger.error(
+                """
+                cannot create a snapshot of partition \(wish.partition.rawValue) for \(wish.replica): \
+                \(error)
+                """)
             tell(wish.replica, wish.partition, isInstalled: false)
             exportNext()
         }
@@ -162,7 +166,7 @@ actor SnapshotDriver {
         case .success(let chunk): handle(.chunk(chunk), of: id)
         case .failure(let error):
             guard let stream = outgoing[id] else { return }
-            logger.warning("partition \(stream.reader.header.partition.rawValue) cannot be sent: \(error)")
+            logger.warning("cannot send partition \(stream.reader.header.partition.rawValue): \(error)")
             handle(.broken, of: id)
         }
     }
@@ -170,7 +174,7 @@ actor SnapshotDriver {
     private func ended(_ id: UInt64, _ outcome: SnapshotSender.Outcome) {
         guard let stream = outgoing.removeValue(forKey: id) else { return }
         let partition = stream.reader.header.partition
-        logger.info("partition \(partition.rawValue) for \(stream.replica): \(outcome)")
+        logger.info("snapshot of partition \(partition.rawValue) for \(stream.replica): \(outcome)")
         stream.reader.end()
         endedCount += 1
         if outcome == .installed { pins.append((stream.reader.journal, limits.pinTicks)) }
@@ -223,7 +227,7 @@ actor SnapshotDriver {
             guard incoming[message.partition]?.node == node else { return }
             handle(.message(message), of: message.partition)
         } catch {
-            logger.error("node \(node.rawValue) sent a part of a snapshot that cannot be read: \(error)")
+            logger.error("cannot decode a snapshot chunk from node \(node.rawValue): \(error)")
         }
     }
 
@@ -239,10 +243,10 @@ actor SnapshotDriver {
             let writer = try store.importSnapshot(header, replacingDamaged: need.isDamaged)
             incoming[header.partition] = Incoming(
                 node: node, receiver: SnapshotReceiver(header), writer: writer)
-            logger.info("partition \(header.partition.rawValue) comes from node \(node.rawValue)")
+            logger.info("receiving partition \(header.partition.rawValue) from node \(node.rawValue)")
             return nil
         } catch {
-            logger.info("no snapshot of partition \(header.partition.rawValue) is taken: \(error)")
+            logger.info("rejected a snapshot of partition \(header.partition.rawValue): \(error)")
             switch error {
             case .busy: return .busy
             case .older: return .notWanted
@@ -269,7 +273,11 @@ actor SnapshotDriver {
             case .ended(let outcome):
                 incoming[partition] = nil
                 if outcome != .installed { stream.writer.cancel() }
-                logger.info("partition \(partition.rawValue) from node \(stream.node.rawValue): \(outcome)")
+                logger.info(
+                    """
+                    snapshot of partition \(partition.rawValue) from node \(stream.node.rawValue): \
+                    \(outcome)
+                    """)
             }
         }
     }
@@ -279,7 +287,7 @@ actor SnapshotDriver {
         switch result {
         case .success(let next): handle(.written(next: next), of: partition)
         case .failure(let error):
-            logger.error("the snapshot of partition \(partition.rawValue) cannot be written: \(error)")
+            logger.error("cannot write the snapshot of partition \(partition.rawValue): \(error)")
             handle(.failed, of: partition)
         }
     }
@@ -308,7 +316,7 @@ actor SnapshotDriver {
             replicas?.isInstalled(header, true)
             handle(.installed, of: header.partition)
         case .failure(let error):
-            logger.error("the snapshot of partition \(header.partition.rawValue) is not in place: \(error)")
+            logger.error("cannot install the snapshot of partition \(header.partition.rawValue): \(error)")
             replicas?.isInstalled(header, false)
             handle(.failed, of: header.partition)
         }

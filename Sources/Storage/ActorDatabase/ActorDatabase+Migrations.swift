@@ -25,7 +25,7 @@ extension ActorDatabase {
             let (table, parent) = (row["table"]?.shown ?? "", row["parent"]?.shown ?? "")
             throw DatabaseError(
                 .constraint,
-                "after the migrations a row of \(table) refers to a row of \(parent) that is not there")
+                "after the migrations, a row of \(table) references a missing row of \(parent)")
         }
         // Not a statement of the actor, whose rules refuse it.
         try performForNode("PRAGMA user_version = \(migrations.count)")
@@ -44,14 +44,19 @@ extension ActorDatabase {
 
     private static func check(version: Int, against count: Int) throws(DatabaseError) {
         guard version >= 0 else {
-            throw DatabaseError(.value, "user_version is \(version), and counts the migrations")
+            throw DatabaseError(
+                .value,
+                """
+                user_version is \(version), but it is reserved for the migration count and must not \
+                be negative
+                """)
         }
         guard version > count else { return }
         throw DatabaseError(
             .refused,
             """
-            the database has had \(version) migrations and this code knows \(count): a newer release has \
-            used it
+            the database has \(version) migrations applied, but this code declares only \(count); deploy \
+            the newer release
             """)
     }
 }

@@ -80,7 +80,7 @@ public final class ActorDatabase: SQLPerformer {
     private func captured(_ connection: DatabaseConnection) throws(DatabaseError) -> DatabaseChange? {
         do { return try connection.pages.commit() } catch {
             let failure = DatabaseError(
-                .unavailable, "the pages of the database are not available: \(error)")
+                .unavailable, "cannot read the database pages: \(error)")
             connection.failure = failure
             throw failure
         }
@@ -129,7 +129,7 @@ public final class ActorDatabase: SQLPerformer {
                 count = PageDelta.pageBytes
             }
         } catch {
-            throw DatabaseError(.unavailable, "the pages of the database are not available: \(error)")
+            throw DatabaseError(.unavailable, "cannot read the database pages: \(error)")
         }
     }
 
@@ -146,12 +146,14 @@ public final class ActorDatabase: SQLPerformer {
         }
         closeConnection()
         let problem = try first(String.self, "PRAGMA quick_check(1)") ?? "ok"
-        guard problem == "ok" else { throw DatabaseError(.damaged, "the file is damaged: \(problem)") }
+        guard problem == "ok" else {
+            throw DatabaseError(.damaged, "the database file is corrupt: \(problem)")
+        }
     }
 
     private static func check(_ file: [UInt8]) throws(DatabaseError) {
         guard file.starts(with: Array("SQLite format 3\0".utf8)), file.count > 100 else {
-            throw DatabaseError(.value, "the file is no SQLite database")
+            throw DatabaseError(.value, "the file is not an SQLite database")
         }
         // 16 and 17: the size of a page; 18 and 19: whether a log belongs to the file; 20: how much is kept
         // free at the end of each page.
@@ -161,7 +163,7 @@ public final class ActorDatabase: SQLPerformer {
         else {
             throw DatabaseError(
                 .value,
-                "needed is a file with pages of \(PageDelta.pageBytes) bytes and no write-ahead log")
+                "the file must have a page size of \(PageDelta.pageBytes) bytes and must not be in WAL mode")
         }
     }
 
@@ -205,7 +207,7 @@ public final class ActorDatabase: SQLPerformer {
             let made = try CapturedPages(source)
             pages = made
             return made
-        } catch { throw DatabaseError(.unavailable, "the pages of the database are not available: \(error)") }
+        } catch { throw DatabaseError(.unavailable, "cannot read the database pages: \(error)") }
     }
 
     private func connected() throws(DatabaseError) -> DatabaseConnection {

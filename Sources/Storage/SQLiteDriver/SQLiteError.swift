@@ -24,7 +24,7 @@ public struct SQLiteError: Error, Hashable, Sendable, CustomStringConvertible {
     /// Reads the connection's last error.
     init(_ extendedCode: Int32, on handle: OpaquePointer?, operation: String) {
         let text = handle.flatMap { sqlite3_errmsg($0) } ?? sqlite3_errstr(extendedCode)
-        let message = text.map { String(cString: $0) } ?? "no text"
+        let message = text.map { String(cString: $0) } ?? "no error message"
         self.init(extendedCode: extendedCode, message: message, operation: operation)
         systemError = handle.map { sqlite3_system_errno($0) } ?? 0
     }

@@ -123,20 +123,20 @@ struct AuthoringTests {
             (#"{"at":"2026-07-01T09:00:00+02:00","by":1,"reasons":[]}"#, nil),
             (
                 #"{"at":"tomorrow","by":1,"reasons":[]}"#,
-                #"the field "at" cannot be read: "tomorrow" is no date"#
+                #"the field "at" cannot be decoded: "tomorrow" is not a valid date"#
             ),
-            (#"{"at":0,"by":1.5,"reasons":[]}"#, #"the field "by" must be a whole number, not 1.5"#),
+            (#"{"at":0,"by":1.5,"reasons":[]}"#, #"the field "by" must be an integer, not 1.5"#),
             (
                 #"{"at":0,"by":300,"reasons":[]}"#,
-                #"the field "by" must be a whole number from 0 to 255, not 300"#
+                #"the field "by" must be an integer from 0 to 255, not 300"#
             ),
-            (#"{"at":0,"by":null,"reasons":[]}"#, #"the field "by" must be a whole number, not null"#),
+            (#"{"at":0,"by":null,"reasons":[]}"#, #"the field "by" must be an integer, not null"#),
             (
                 #"{"at":0,"by":1,"reasons":[1,"two"]}"#,
-                #"the field "reasons.[1]" must be a whole number, not "two""#
+                #"the field "reasons.[1]" must be an integer, not "two""#
             ),
-            (#"{"at":0,"by":1,"reasons":{}}"#, #"the field "reasons" must be a list, not {}"#),
-            (#"{"at":0,"By":1,"reasons":[]}"#, #"the field "by" is missing; there is "By""#),
+            (#"{"at":0,"by":1,"reasons":{}}"#, #"the field "reasons" must be an array, not {}"#),
+            (#"{"at":0,"By":1,"reasons":[]}"#, #"the field "by" is missing; is "By" a misspelling?"#),
             (#"[]"#, "the value must be an object, not []"),
         ] as [(String, String?)])
     func misfits(input: String, sentence: String?) async throws {
@@ -159,12 +159,13 @@ struct AuthoringTests {
         let slips = try RegistryReader.kinds(of: Slips.Kinds()).flatMap(\.slips)
         #expect(
             slips == [
-                "misnamed: nobody reads `struct Query: Declarations`; write `struct Actions: Declarations`",
-                "misnamed: nobody calls `onCreate` with an `Input`; write "
+                "misnamed: `struct Query: Declarations` would be ignored; "
+                    + "rename it to `struct Actions: Declarations`",
+                "misnamed: `onCreate` has the wrong signature and would never be called; write "
                     + "`func onCreate(_ turn: inout Turn<Self>, input: Input?) throws`",
-                "misnamed: nobody calls a `run` whose parameter has a label; write "
+                "misnamed: `run` has a parameter label and would never be called; write "
                     + "`func run(_ workflow: inout Workflow<Self>) async throws`",
-                "misnamed: Queues declares nothing; a declaration is a stored property, `let name = …`",
+                "misnamed: Queues has no declarations; declare each as a stored property: `let name = …`",
             ])
     }
 

@@ -155,8 +155,9 @@ struct ScheduleTests {
     @Test(
         "A schedule that cannot be fails its turn, which then changes nothing",
         arguments: [
-            ("cron", "\"60\" is not 0 to 59"), ("zone", "there is no time zone \"Berlin\""),
-            ("often", "at most once a second"), ("twins", "need names"), ("many", "at most 1000 schedules"),
+            ("cron", "\"60\" must be from 0 to 59"), ("zone", "unknown time zone \"Berlin\""),
+            ("often", "at least one second"), ("twins", "give each schedule a name"),
+            ("many", "at most 1000 schedules"),
         ])
     func refused(_ mistake: String, _ reason: String) async throws {
         let node = try await node()

@@ -63,7 +63,7 @@ struct SteeringManyTests {
             #expect(paused.changed == 119 && heard == 120)
             #expect(paused.refused.map { "\($0.key.parts) \($0.value.code)" } == [#"["p/7 100%"] parked"#])
             let run = try #require(try await client.parcel("p/99 100%").snapshot().run)
-            #expect(run.explanation?.hasSuffix("ada has paused it: strike") == true)
+            #expect(run.explanation?.hasSuffix("paused by ada: strike") == true)
             #expect(run.steering?.map { "\($0.by ?? "") \($0.command)" } == ["ada pause"])
             #expect(try await client.parcel.steer(.pause(reason: ""), status: ["paused"]).unchanged == 119)
             let resumed = try await client.parcel.steer(.resume)

@@ -108,7 +108,7 @@ struct CrashLoopTests {
             return [try await node.end(), try await node.notes()]
         }
         let died = [2, 3].map {
-            "\"ProcessDied: the process ended during attempt \($0); its outcome is unknown\""
+            "\"ProcessDied: the process exited during attempt \($0); its outcome is unknown\""
         }
         let all = ["\"Oops: attempt 1\""] + died + (4...6).map { "\"Oops: attempt \($0)\"" }
         #expect(seen == ["completed", "[" + all.joined(separator: ",") + "]"])
@@ -249,7 +249,7 @@ struct CrashLoopTests {
         #expect(seen.dropLast() == ["completed", "", "9"])
         let history = try #require(seen.last)
         #expect(history.contains(#""attempts":9"#), "\(history)")
-        #expect(history.contains(#""message":"the node gave up attempt 6; its outcome is unknown""#))
+        #expect(history.contains(#""message":"the node abandoned attempt 6; its outcome is unknown""#))
     }
 
     @Test("W11: an attempt that a stop cut off is no free retry")

@@ -204,8 +204,8 @@ struct DatabaseTurnTests {
         #expect(
             seen == [
                 "stalled",
-                "the actor's state is larger than 1048576 bytes; keep what grows in the actor's database, "
-                    + "`turn.db`",
+                "the actor's state exceeds the limit of 1048576 bytes; "
+                    + "store growing data in the actor's database (`turn.db`)",
             ])
     }
 
@@ -290,12 +290,12 @@ struct DatabaseTurnTests {
             seen == [
                 "actor.database_unreadable",
                 """
-                the database cannot be migrated: migration 3 of 3: no such table: magazines, in: DROP TABLE \
+                the database migration failed: migration 3 of 3: no such table: magazines, in: DROP TABLE \
                 magazines
                 """, #"[{"copies":14,"title":"Emma"}]"#, "actor.database_unreadable",
                 """
-                the database cannot be migrated: the database has had 3 migrations and this code knows 1: a \
-                newer release has used it
+                the database migration failed: the database has 3 migrations applied, but this code \
+                declares only 1; deploy the newer release
                 """,
             ])
     }

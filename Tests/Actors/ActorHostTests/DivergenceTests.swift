@@ -119,7 +119,7 @@ struct DivergenceTests {
         }
         let reason =
             #"the name "one" is used twice in its scope: first for a step, then for a step after "two"; "#
-            + "give each operation a name of its own"
+            + "give each operation a unique name"
         #expect(seen == ["stalled", reason, "one"])
     }
 

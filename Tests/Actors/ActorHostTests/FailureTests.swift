@@ -57,8 +57,8 @@ struct FailureTests {
         #expect(
             seen == [
                 "failed",
-                #"{"told":["step \"refund\" failed: Unretryable: no money for 7","undoing step \"ship pen\" "#
-                    + #"failed: Unretryable: it is gone"]}"#,
+                #"{"told":["step \"refund\" failed: Unretryable: no money for 7","rollback of "#
+                    + #"step \"ship pen\" failed: Unretryable: it is gone"]}"#,
             ])
     }
 }

@@ -159,7 +159,7 @@ struct LoopTests {
         }
         #expect(
             seen == [
-                #"running: step "hold", attempt 1"#, "sleeping: its time",
+                #"running: step "hold", attempt 1"#, "sleeping: a timer",
                 #"waiting: a message in "jobs" or "numbers""#,
                 #"retrying: the next attempt of step "flaky""#, "failed: the end",
             ])

@@ -83,7 +83,7 @@ struct ParkingTests {
         #expect(
             seen == [
                 "done", "nothing to do", "actor.parked", "actor.parked", "parked",
-                "ada has parked it: an audit", #"{"balance":100}"#, "5", "done", "143", "7", "nothing to do",
+                "parked by ada: an audit", #"{"balance":100}"#, "5", "done", "143", "7", "nothing to do",
             ])
     }
 

@@ -275,7 +275,7 @@ struct RollbackTests {
         }
         #expect(
             seen == [
-                "stalled", #"the history has a rollback at "make/#0", and the code has none there"#, "failed",
+                "stalled", #"the history has a rollback at "make/#0", but the code has none there"#, "failed",
                 "undo",
             ])
     }

@@ -14,20 +14,20 @@ struct RunExplanationTests {
 
     @Test(
         arguments: [
-            (.running, "step 1", "The run has been at step 1 since A."),
-            (.sleeping, "", "The run has slept since A, until B."),
+            (.running, "step 1", "The run has been executing step 1 since A."),
+            (.sleeping, "", "The run has been sleeping since A and wakes at B."),
             (
                 .retrying, "try 2",
-                "The run has waited since A for try 2, which begins at B; its history says why the last one "
-                    + "failed."
+                "The run has been waiting since A for try 2, which starts at B. See its history for the "
+                    + "last failure."
             ),
             (
                 .waiting, "a message",
-                "The run has waited for a message since A, until B at the latest; whoever sends one lets it "
-                    + "go on."
+                "The run has been waiting for a message since A (timeout at B). Send a message to "
+                    + "continue the run."
             ),
-            (.paused, "prices", "The run has stood still since A, until somebody resumes it: prices"),
-            (.rollingBack, "", "The run has failed, and what it did is being undone since A."),
+            (.paused, "prices", "The run has been paused since A and continues when you resume it: prices"),
+            (.rollingBack, "", "The run failed and has been rolling back since A."),
             (.cancelled, "", "The run was cancelled at A."),
         ] as [(RunStatus, String, String)])
     func sentence(status: RunStatus, detail: String, expected: String) {
@@ -39,13 +39,13 @@ struct RunExplanationTests {
         var run = RunCore(startedAt: time)
         run.cancelUndoing("ada", at: time)
         let said = text(run.record)
-        #expect(said == "The run was cancelled, and what it did is being undone since A.")
+        #expect(said == "The run was cancelled and has been rolling back since A.")
     }
 
     @Test func parkingStandsAboveTheStatus() {
         let parking = Parking(cause: .byHand, reason: "a flood", since: 1_000_000)
         #expect(
             text(RunRecord(status: .sleeping, since: 0, startedAt: 0), parking)
-                == "None of the actor's code has run since A, until somebody releases it: a flood")
+                == "The actor has been parked since A and runs no code until it is released: a flood")
     }
 }

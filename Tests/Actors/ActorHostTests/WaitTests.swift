@@ -298,7 +298,7 @@ struct WaitTests {
             return seen
         }
         #expect(
-            seen == ["waiting", #"a message in "jobs""#, "true true", "sleeping", "its time", "true true"])
+            seen == ["waiting", #"a message in "jobs""#, "true true", "sleeping", "a timer", "true true"])
     }
 
     @Test(

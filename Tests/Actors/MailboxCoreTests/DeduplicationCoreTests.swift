@@ -154,7 +154,7 @@ struct DeduplicationCoreTests {
         let id: [UInt8] = [0] + [UInt8](repeating: 0, count: 16)
         var core = DeduplicationCore()
         let beyond: [UInt8] = [1, 1] + [UInt8](repeating: 0xFF, count: 9) + [1]
-        #expect(throws: WireError.tooLarge(what: "a session's line", value: .max, limit: 1 << 62)) {
+        #expect(throws: WireError.tooLarge(what: "a session watermark", value: .max, limit: 1 << 62)) {
             try core.restore(id: id, value: beyond)
         }
         #expect(core.isEmpty)

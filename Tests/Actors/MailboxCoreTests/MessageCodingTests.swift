@@ -46,10 +46,10 @@ struct MessageCodingTests {
             }
             #expect(throws: WireError.self) { try ActorMessage.decode(whole + [0]) }
         }
-        #expect(throws: WireError.version(what: "message of an actor", found: 2, newest: 1)) {
+        #expect(throws: WireError.version(what: "actor message", found: 2, newest: 1)) {
             try ActorMessage.decode([2])
         }
-        #expect(throws: WireError.unknown(what: "content of a message", value: 5)) {
+        #expect(throws: WireError.unknown(what: "message content", value: 5)) {
             try ActorMessage.decode(Self.head + [5])
         }
     }
@@ -156,10 +156,10 @@ struct MessageCodingTests {
         #expect(
             inbox.note(300, from: destination, .answer)
                 == .ofPartition(.put(.inbox, id: [2, 0, 0, 1, 2], [1, 0xAC, 2])))
-        #expect(throws: WireError.version(what: "line of an outbox", found: 2, newest: 1)) {
+        #expect(throws: WireError.version(what: "outbox watermark", found: 2, newest: 1)) {
             try outbox.restore(id: id + TurnOperation.itemID(0), value: [2])
         }
-        #expect(throws: WireError.version(what: "line of an inbox", found: 2, newest: 1)) {
+        #expect(throws: WireError.version(what: "inbox watermark", found: 2, newest: 1)) {
             try inbox.restore(id: id, value: [2])
         }
         for bad in [[], [1, 0, 0, 1], [3, 0, 0, 1, 2], id + [0]] as [[UInt8]] {

@@ -125,21 +125,21 @@ struct CronTests {
     @Test(
         "What is no cron expression is refused with a sentence that names the field",
         arguments: [
-            ("30 2 * *", "it has 4 fields, and needs five"),
-            ("0 30 2 * * *", "it has 6 fields, and needs five"),
-            ("60 * * * *", "in the field for the minute, \"60\" is not 0 to 59"),
-            ("0 24 * * *", "in the field for the hour, \"24\" is not 0 to 23"),
+            ("30 2 * *", "found 4 fields, but expected five"),
+            ("0 30 2 * * *", "found 6 fields, but expected five"),
+            ("60 * * * *", "in the minute field, \"60\" must be from 0 to 59"),
+            ("0 24 * * *", "in the hour field, \"24\" must be from 0 to 23"),
             (
                 "0 0 * * Freitag",
-                "in the field for the day of the week, \"FREITAG\" is not 0 to 7 or SUN to SAT"
+                "in the day of the week field, \"FREITAG\" must be from 0 to 7 or SUN to SAT"
             ),
-            ("*/0 * * * *", "the step \"0\" is not 1 to 59"),
-            ("1,,2 * * * *", "\"\" is not 0 to 59"),
-            ("0 0 30 2 *", "no month that it names has such a day"),
-            ("0 0 31 4,6 *", "no month that it names has such a day"),
-            ("@reboot", "there is no @reboot; known are @annually"),
-            ("\u{0661} * * * *", "is not 0 to 59"),
-            ("", "it has 0 fields"),
+            ("*/0 * * * *", "step \"0\" must be from 1 to 59"),
+            ("1,,2 * * * *", "\"\" must be from 0 to 59"),
+            ("0 0 30 2 *", "none of its months has that day"),
+            ("0 0 31 4,6 *", "none of its months has that day"),
+            ("@reboot", "unknown shortcut @reboot; expected one of: @annually"),
+            ("\u{0661} * * * *", "must be from 0 to 59"),
+            ("", "found 0 fields"),
         ])
     func refused(_ expression: String, _ reason: String) {
         let fault = #expect(throws: CronExpression.Fault.self) { try CronExpression(expression) }

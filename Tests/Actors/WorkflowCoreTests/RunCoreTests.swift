@@ -226,7 +226,7 @@ struct RunCoreTests {
                     return
                 }
                 #expect(
-                    reason == "quarantined: the process has ended 10 times in a row during step \"pay\"")
+                    reason == "quarantined: the process crashed 10 times in a row during step \"pay\"")
             } else if life == failsInLife {
                 _ = run.beginAttempt(ticket, at: now)
                 _ = run.fail(ticket, FailureRecord(type: "Oops", message: ""), chance: { 0 }, at: now)
@@ -356,7 +356,7 @@ struct RunCoreTests {
         let branches = try Self.join(&run)
         try Self.sleep("nap", &run, until: Self.later, in: branches[0])
         run.describe()
-        #expect(run.record.status == .sleeping && run.record.detail == "its time")
+        #expect(run.record.status == .sleeping && run.record.detail == "a timer")
         let ticket = try Self.open(&run, in: branches[1]).ticket
         _ = run.beginAttempt(ticket, at: Self.start)
         run.describe()

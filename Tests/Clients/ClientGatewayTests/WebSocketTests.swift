@@ -62,7 +62,7 @@ func counter(_ key: String...) -> ActorAddress {
             #expect(try await socket.takeClose().code == 1003)
             let broken = try await connect(running)
             try await broken.connection.send(RawWebSocket.frame([0x81], opcode: 2))
-            #expect(try await broken.takeClose() == (1002, "CBOR cut off at byte 1"))
+            #expect(try await broken.takeClose() == (1002, "CBOR truncated at byte 1"))
             // Short as CBOR, but more than a message may be as what it stands for.
             let long = try await connect(running)
             let text = [0x7A, 0x00, 0x0C, 0x00, 0x00] + [UInt8](repeating: 0x01, count: 0xC0000)

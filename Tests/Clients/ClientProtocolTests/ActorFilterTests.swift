@@ -42,7 +42,7 @@ struct ActorFilterTests {
 
     @Test func unknownFieldsAreNamed() {
         #expect { _ = try ActorFilter.fields("run,stat") } throws: { error in
-            (error as? ActorError)?.message.contains("no field \"stat\"") ?? false
+            (error as? ActorError)?.message.contains("unknown field \"stat\"") ?? false
         }
     }
 }

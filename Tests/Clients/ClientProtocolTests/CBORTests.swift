@@ -63,12 +63,12 @@ import Testing
         ([0x3B] + [UInt8](repeating: 0xFF, count: 8), .unsupported("number below -2^64")),
         ([0xF9, 0x7E, 0x00], .unsupported("number that is not finite")),
         ([0xFA, 0x7F, 0x80, 0, 0], .unsupported("number that is not finite")),
-        ([0xA1, 0x01, 0x02], .unsupported("map with a name that is no text")),
-        ([0xF8, 0x20], .unsupported("with a simple value that JSON has not")),
-        ([0xFF], .unsupported("with a simple value that JSON has not")),
-        ([0x1C], .unsupported("with a reserved head")),
-        ([0x1F], .unsupported("with a length that is not one")),
-        ([0x7F, 0x41, 0x00, 0xFF], .unsupported("piece of another kind")),
+        ([0xA1, 0x01, 0x02], .unsupported("map with a key that is not a string")),
+        ([0xF8, 0x20], .unsupported("simple value without a JSON equivalent")),
+        ([0xFF], .unsupported("simple value without a JSON equivalent")),
+        ([0x1C], .unsupported("with a reserved initial byte")),
+        ([0x1F], .unsupported("with an invalid length")),
+        ([0x7F, 0x41, 0x00, 0xFF], .unsupported("string chunk of the wrong type")),
     ]
 
     @Test func whatJSONHasNotIsRefused() {

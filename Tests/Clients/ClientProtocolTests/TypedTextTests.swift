@@ -53,9 +53,9 @@ struct TypedTextTests {
     @Test(
         "A message says what is wrong with JSON that people type",
         arguments: [
-            (#"{"a":1,}"#, "the comma before it is one too many"), (#"[1, 2, ]"#, "the comma before it"),
-            ("{'a':1}", "texts stand in double quotes"), ("{a:1}", "texts stand in double quotes"),
-            ("amount=4&b=5", "it looks like a form"), ("{} // no", "followed by something else"),
+            (#"{"a":1,}"#, "remove the trailing comma"), (#"[1, 2, ]"#, "trailing comma"),
+            ("{'a':1}", "enclosed in double quotes"), ("{a:1}", "enclosed in double quotes"),
+            ("amount=4&b=5", "found form data"), ("{} // no", "followed by extra data"),
         ])
     func mistakes(json: String, hint: String) {
         do throws(JSONError) {

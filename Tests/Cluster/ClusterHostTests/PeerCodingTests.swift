@@ -122,7 +122,7 @@ struct PeerCodingTests {
         #expect(throws: WireError.version(what: "call between nodes", found: 2, newest: 1)) {
             try PeerCall.decode([2, 0, 2])
         }
-        #expect(throws: WireError.version(what: "answer between nodes", found: 2, newest: 1)) {
+        #expect(throws: WireError.version(what: "response between nodes", found: 2, newest: 1)) {
             try PeerAnswer.decode([2, 0, 1, 6])
         }
         #expect(throws: WireError.version(what: "messages between nodes", found: 2, newest: 1)) {

@@ -18,16 +18,16 @@ struct LimitTests {
     @Test(
         "What would leave the actor or the turn is refused with a sentence, and the turn goes on",
         arguments: [
-            ("ATTACH 'other.db' AS other", "an actor has one database"),
-            ("DETACH main", "an actor has one database"),
+            ("ATTACH 'other.db' AS other", "an actor has a single database"),
+            ("DETACH main", "an actor has a single database"),
             ("SELECT load_extension('x')", "load_extension is not available"),
-            ("BEGIN", "the turn is the transaction"), ("COMMIT", "the turn is the transaction"),
-            ("ROLLBACK", "SAVEPOINT can undo a part"),
+            ("BEGIN", "each turn is a transaction"), ("COMMIT", "each turn is a transaction"),
+            ("ROLLBACK", "use SAVEPOINT"),
             ("PRAGMA journal_mode = WAL", "PRAGMA journal_mode cannot be set"),
             ("PRAGMA locking_mode = NORMAL", "PRAGMA locking_mode cannot be set"),
             ("PRAGMA cache_spill = ON", "PRAGMA cache_spill cannot be set"),
             ("PRAGMA writable_schema = ON", "PRAGMA writable_schema cannot be set"),
-            ("PRAGMA foreign_keys = OFF", "foreign keys are always on"),
+            ("PRAGMA foreign_keys = OFF", "foreign keys are always enforced"),
             ("SELECT * FROM pragma_journal_mode('WAL')", ""), ("VACUUM", "cannot VACUUM"),
             ("VACUUM INTO 'file'", "cannot VACUUM"),
         ])
@@ -65,8 +65,8 @@ struct LimitTests {
         #expect(constraint?.code == 2067)
         #expect(constraint?.message == "UNIQUE constraint failed: a.b")
         #expect(failure("INSERT INTO a VALUES (2, 9)")?.message == "FOREIGN KEY constraint failed")
-        #expect(failure("SELECT '\(1)'")?.message.contains("inside of quotes") == true)
-        #expect(failure("SELECT ?")?.message.contains("inside of quotes") == true)
+        #expect(failure("SELECT '\(1)'")?.message.contains("do not put quotes") == true)
+        #expect(failure("SELECT ?")?.message.contains("do not put quotes") == true)
         #expect(failure("SELECT \(Double.nan)")?.message == "nan cannot be stored by SQLite")
         #expect(failure("SELECT \(UInt64.max)")?.reason == .value)
         #expect(failure(" -- nothing")?.message == "the statement is empty")
@@ -86,11 +86,11 @@ struct LimitTests {
         #expect(failure("SELECT 'x' AS name")?.contains("no column \"age\"; it has \"name\"") == true)
         #expect(
             failure("SELECT 'x' AS name, 'y' AS age")?.contains(
-                "the column \"age\" holds TEXT, which is no Int")
+                "the column \"age\" contains TEXT, which cannot be decoded as Int")
                 == true)
-        #expect(failure("SELECT 'x' AS name, NULL AS age")?.contains("holds NULL") == true)
+        #expect(failure("SELECT 'x' AS name, NULL AS age")?.contains("contains NULL") == true)
         let error = #expect(throws: DatabaseError.self) { try database.query(Int.self, "SELECT 1, 2") }
-        #expect(error?.message.contains("needs one column, and the result has 2") == true)
+        #expect(error?.message.contains("requires one column, but the result has 2") == true)
         #expect(throws: DatabaseError.self) { try database.query(Int.self, "SELECT 1; SELECT 2") }
     }
 
@@ -112,14 +112,14 @@ struct LimitTests {
         }
         #expect(failure(endless + "SELECT i FROM n").contains("more than 10 rows"))
         #expect(failure("SELECT zeroblob(60000)").contains("more than 50000 bytes"))
-        #expect(failure(endless + "SELECT sum(i) FROM n").contains("stopped after 0.05 seconds"))
-        #expect(failure(endless + "INSERT INTO a SELECT i % 9, 1 FROM n WHERE i < 0").contains("stopped"))
-        #expect(failure("SELECT zeroblob(100001)").contains("larger than 100000 bytes"))
-        #expect(failure("SELECT randomblob(100001)").contains("larger than 100000 bytes"))
+        #expect(failure(endless + "SELECT sum(i) FROM n").contains("timed out after 0.05 seconds"))
+        #expect(failure(endless + "INSERT INTO a SELECT i % 9, 1 FROM n WHERE i < 0").contains("timed out"))
+        #expect(failure("SELECT zeroblob(100001)").contains("limit of 100000 bytes"))
+        #expect(failure("SELECT randomblob(100001)").contains("limit of 100000 bytes"))
         let many = "INSERT INTO a SELECT zeroblob(90000) || value, NULL FROM json_each('[1,2]')"
-        #expect(failure(many).contains("changes more than 200000 bytes"))
+        #expect(failure(many).contains("200000 bytes of changed pages"))
         let tooMany = "INSERT INTO a SELECT zeroblob(90000) || value, NULL FROM json_each('[1,2,3,4,5]')"
-        #expect(failure(tooMany).contains("larger than 400000 bytes"))
+        #expect(failure(tooMany).contains("limit of 400000 bytes"))
         database.begin(at: Self.moment)
         #expect(try database.query(Int.self, "SELECT count(*) FROM a") == [0])
         try database.execute("INSERT INTO a VALUES (1, NULL)")
@@ -132,7 +132,7 @@ struct LimitTests {
         database.begin(.read, at: Self.moment)
         for statement: SQL in ["INSERT INTO a VALUES (1, 1)", "DROP TABLE a", "PRAGMA application_id = 3"] {
             let error = #expect(throws: DatabaseError.self) { try database.execute(statement) }
-            #expect(error?.message == "the database can only be read here")
+            #expect(error?.message == "the database is read-only here")
         }
         #expect(try database.query(Int.self, "SELECT count(*) FROM a") == [0])
     }

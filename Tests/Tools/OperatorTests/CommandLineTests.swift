@@ -118,7 +118,7 @@ struct CommandLineTests {
                 + "start one, or name another with --node URL or APUS_NODE")
         let no = OperatorFailure.refused(.kindNotFound("x", known: ["b", "a"]))
         #expect(no.exitCode == 1)
-        #expect(no.description == "there is no actor kind \"x\"; known are: a, b")
+        #expect(no.description == "unknown actor kind \"x\"; known are: a, b")
     }
 
     @Test func aNodeThatIsNotThereIsUnreachable() async {

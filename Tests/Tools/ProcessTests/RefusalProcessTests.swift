@@ -115,7 +115,7 @@ extension ProcessTests {
             try await fixture.stop(last)
             try await expectEnd(
                 try fixture.spawn(last, data: image),
-                ["the cluster knows a later start of this node", "start this node with an empty data"])
+                ["the cluster knows a later incarnation of this node", "start this node with an empty data"])
         }
 
         /// A copy of a running member's directory has all that the original has, its incarnation included.
@@ -138,8 +138,8 @@ extension ProcessTests {
             try await expectEnd(
                 try fixture.spawn(last, data: again, ports: (ports[0], ports[1])),
                 [
-                    "this node runs already", "is a copy of a running node's",
-                    "start this node with an empty data directory (--data) so that it joins anew",
+                    "this node is already running", "is a copy of a running node's",
+                    "start this node with an empty data directory (--data) to join as a new node",
                 ])
             try await increment(fixture, to: 3)
             return (copy, 3)
@@ -161,7 +161,7 @@ extension ProcessTests {
             try await fixture.waitUntilWhole(client)
             try await increment(fixture, to: count + 1)
             let text = try #require(fixture.all[last].process).output.text
-            let line = text.split(separator: "\n").first { $0.contains("than this node and is to own it") }
+            let line = text.split(separator: "\n").first { $0.contains("and will take ownership") }
             print(try #require(line))
         }
 

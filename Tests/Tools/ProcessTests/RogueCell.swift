@@ -58,7 +58,7 @@ struct RogueCell: Sendable, CustomStringConvertible {
         case .turn: #"the turn "turn""#
         case .effect, .effectGroup, .rollback: #"the effect of step "effect""#
         case .commit: #"the commit turn of the step "effect""#
-        case .retryIf, .decodedMessage: "the code of a value's type"
+        case .retryIf, .decodedMessage: "the coding implementation of a value"
         case .encodedResult: #"the turn "encoded""#
         }
     }

@@ -86,7 +86,7 @@ extension ProcessTests {
                     for member in fixture.all where member.process?.isRunning == false {
                         let end = try await member.process?.waitForEnd()
                         let words = member.process?.output.text ?? ""
-                        if end != .signalled(SIGALRM), !words.contains("not count this") { ends += 1 }
+                        if end != .signalled(SIGALRM), !words.contains("not count toward") { ends += 1 }
                         #expect(words.contains("the code of the run of rogue/\(cell.key)"), "\(words)")
                         try await fixture.start(member.index)
                     }

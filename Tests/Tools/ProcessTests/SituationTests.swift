@@ -69,7 +69,7 @@ extension ProcessTests {
                     #expect(fixture.all.contains { $0.node == leader })
                     let process = try #require(member.process)
                     let log = process.output.text
-                    #expect(!log.contains("turned away"), "\(log)")
+                    #expect(!log.contains("rejected a connection"), "\(log)")
                 }
             }
         }

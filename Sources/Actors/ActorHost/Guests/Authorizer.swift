@@ -110,12 +110,13 @@ package final class Authorizer: Sendable {
         do {
             if try rule(question.caller, question.request) { return nil }
             return ActorError(
-                "forbidden", "the kind \(kind) does not allow this caller that", group: "access")
+                "forbidden", "kind \(kind) does not authorize this caller to make this request",
+                group: "access")
         } catch let error as ActorError { return error } catch {
             // The description of an error is users' code, the log is not.
             let text = "\(error)"
             thread.pointee.visit = 0
-            logger.error("authorize of \(kind) failed: \(text)")
+            logger.error("`authorize` of \(kind) failed: \(text)")
             return failure
         }
     }
@@ -139,7 +140,7 @@ package final class Authorizer: Sendable {
             guard isOver else { continue }
             guard let question else { return worker.parker.unpark() }
             let loss = trap.map(GuestLoss.trapped) ?? .held(.microseconds(Self.tickMicros) * Self.ticksMax)
-            logger.critical("authorize of \(kind) \(loss.description)")
+            logger.critical("`authorize` of \(kind) \(loss.description)")
             if let trap, trap.isFatal { apus_guest_end_process(trap.signal) }
             if trap == nil,
                 let thread = UnsafePointer<apus_guest_thread>(
@@ -152,6 +153,7 @@ package final class Authorizer: Sendable {
     }
 
     private var failure: ActorError {
-        ActorError("forbidden", "authorize of \(kind) has failed; the node's log says why", group: "access")
+        ActorError(
+            "forbidden", "`authorize` of \(kind) failed; see the node's log for details", group: "access")
     }
 }

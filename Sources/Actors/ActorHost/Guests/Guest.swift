@@ -40,7 +40,7 @@ enum GuestLoss {
     var description: String {
         switch self {
         case .trapped(let trap): "trapped: \(trap.description)"
-        case .held(let limit): "held a thread for more than \(limit)"
+        case .held(let limit): "blocked a thread for more than \(limit)"
         }
     }
 }
@@ -58,11 +58,11 @@ struct Trap: Sendable {
 
     private var cause: String {
         switch signal {
-        case SIGILL, SIGTRAP: "a check of Swift has failed, such as an overflow or an index out of range"
-        case SIGABRT: "a cast or an assertion has failed"
-        case SIGFPE: "a division by zero"
-        case SIGSEGV where !isFatal: "the stack was used up, as by endless recursion"
-        default: "signal \(signal), after which memory cannot be trusted"
+        case SIGILL, SIGTRAP: "a Swift runtime check failed, such as an overflow or an index out of range"
+        case SIGABRT: "a cast or an assertion failed"
+        case SIGFPE: "division by zero"
+        case SIGSEGV where !isFatal: "stack overflow, possibly from infinite recursion"
+        default: "signal \(signal); memory may be corrupted"
         }
     }
 

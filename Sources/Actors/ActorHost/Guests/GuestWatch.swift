@@ -49,7 +49,7 @@ final class GuestWatch: Sendable {
             for executor in executors where executor.look(now) { isBusy = true }
             for trap in Canceller.shared.takeTraps() {
                 executors.first?.reports?.tell(
-                    "the handler of a cancelled task has trapped: \(trap.description)")
+                    "a task cancellation handler trapped: \(trap.description)")
             }
             isDozing.store(!isBusy, ordering: .relaxed)
             apus_guests_wait(isBusy ? Self.pause : Self.longPause)

@@ -261,7 +261,7 @@ extension LiveActor {
 /// Two turns of one execution of an action have the same name.
 private struct TurnNameReused: Error, CustomStringConvertible {
     var name: String
-    var description: String { "the action has a turn \"\(name)\" already" }
+    var description: String { "the action already has a turn named \"\(name)\"" }
 }
 
 extension ActionExecution: Guest {

@@ -146,7 +146,8 @@ extension LiveActor {
         do {
             let value = try result.get()
             guard execution.resultBytes + value.bytes.count <= RecordedValue.bytesMax else {
-                throw ActorError.tooLarge("the result of all branches", limit: RecordedValue.bytesMax)
+                throw ActorError.tooLarge(
+                    "the combined result of the branches", limit: RecordedValue.bytesMax)
             }
             execution.resultBytes += value.bytes.count
             execution.results[index] = value

@@ -36,7 +36,7 @@ extension LiveActor {
         try validate(declaration, body)
         try options.validate()
         guard !isAwaited || declaration.isCompletable else {
-            throw .badRequest("the queue \"\(queue)\" has no replies to wait for; send without waiting")
+            throw .badRequest("queue \"\(queue)\" does not support replies; send the message without waiting")
         }
         return rules
     }

@@ -15,7 +15,7 @@ extension LiveActor {
         try await operation { (resume: @escaping @Sendable (Result<Void, any Error>) -> Void) in
             guard !self.run.isClosed else { return resume(.failure(RunClosed())) }
             guard self.run.adopt(child: child.description) else {
-                self.stall("more than \(RunCore.childrenMax) runs would end with this one")
+                self.stall("the run has more than \(RunCore.childrenMax) child runs")
                 return resume(.failure(RunClosed()))
             }
             resume(.success(()))

@@ -8,7 +8,7 @@ import Logging
 /// actor's code.
 extension LiveActor {
     func use(_ use: DatabaseRequest, _ request: ShardRequest) {
-        change(request, .hook("a request to the database")) {
+        change(request, .hook("a database request")) {
             let (answer, isChange) = try answer(use)
             guard answer.count <= RecordedValue.bytesMax else {
                 throw ActorError.tooLarge("the result", limit: RecordedValue.bytesMax)
@@ -36,7 +36,7 @@ extension LiveActor {
                 let rows = try database.rows(sql, .read, in: database.turn)
                 return (try Self.encode(DatabaseDocuments.Result(rows)), false)
             }
-            shard.logger.notice("a request from outside changes the database of \(address)")
+            shard.logger.notice("an external request is modifying the database of \(address)")
             let result = try database.execute(sql, .write, in: database.turn)
             return (try Self.encode(DatabaseDocuments.Result(result)), true)
         }
@@ -50,7 +50,7 @@ extension LiveActor {
 
     private static func decode<Document: Decodable>(_ payload: Payload) throws(ActorError) -> Document {
         do { return try JSONDecoder().decode(Document.self, from: Data(payload.bytes)) } catch {
-            throw .validation("the request's body does not fit: \(SQLValue.explain(error))", field: "body")
+            throw .validation("invalid request body: \(SQLValue.explain(error))", field: "body")
         }
     }
 }

@@ -27,8 +27,8 @@ enum TurnPlace {
         case .action(let name): "the action \"\(name)\""
         case .hook(let name): name
         case .commit(let step): "the commit turn of the step \"\(step)\""
-        case .state: "the decoder of the state"
-        case .value: "the code of a value's type"
+        case .state: "the state decoder"
+        case .value: "the coding implementation of a value"
         }
     }
 }
@@ -145,7 +145,10 @@ extension LiveActor: Guest {
     func giveUp(_ guest: any Guest) {
         let count = shard.executor.giveUp(guest)
         guard count >= Self.overdueThreadsMax else { return }
-        let reason = "\(guest.describe(isTurn: false)) and others hold \(count) threads after their time"
+        let reason = """
+            \(guest.describe(isTurn: false)) and other code are blocking \(count) threads after \
+            timing out
+            """
         whenFree { [self] in _ = strike(reason, isLast: true) }
     }
 
@@ -155,7 +158,8 @@ extension LiveActor: Guest {
     @discardableResult
     func strike(_ reason: String, isLast: Bool) -> Bool {
         guard phase != .lost, shard.live[address] === self else {
-            shard.logger.warning("\(address) has left this memory, and does not count this")
+            shard.logger.warning(
+                "\(address) is no longer in memory; this failure does not count toward its quarantine")
             return true
         }
         let mustPark = run.strike(reason, at: now) && shard.settings.rules.contains(.parksCulprits)
@@ -185,6 +189,9 @@ extension ActorError {
     /// The code that was asked for has ended in the middle.
     static let codeTrapped = ActorError(
         "code_trapped",
-        "the actor's code has ended in the middle, and nothing of it was recorded; the node's log says where",
+        """
+        the actor's code trapped or blocked its thread, and its changes were discarded; see the node's \
+        log for details
+        """,
         group: "actor")
 }

@@ -66,8 +66,8 @@ extension LiveActor {
         if code.callsAfterEnd == countMax + 1, shard.stubbornKinds.insert(address.kind.name).inserted {
             shard.logger.warning(
                 """
-                the run of \(address) catches the error that ends it and goes on; actors of its kind stay in \
-                memory while they wait. Catch `StepFailure` instead of every error
+                the run of \(address) caught the error that suspends it, so actors of this kind cannot \
+                hibernate while they wait; catch `StepFailure` instead of all errors
                 """)
         }
         if phase == .departing { departAnyway() }

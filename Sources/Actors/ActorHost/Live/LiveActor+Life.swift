@@ -28,7 +28,7 @@ extension LiveActor {
         turn.broadcasts += waking.broadcasts
         let posts = try checked(turn.posts + waking.posts)
         guard !turn.destroys, !waking.destroys else {
-            throw ActorError("destroyed", "the actor \(address) ended itself at its creation", group: "actor")
+            throw ActorError("destroyed", "actor \(address) destroyed itself during creation", group: "actor")
         }
         var operations = creation(replacing: tombstone, at: time)
         if let input { operations.append(.set(.input, input)) }

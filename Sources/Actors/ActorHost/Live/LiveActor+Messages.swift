@@ -16,12 +16,12 @@ extension LiveActor {
     func checked(_ posts: [OutgoingPost]) throws -> [OutgoingPost] {
         guard posts.count <= Self.messagesPerRecordMax else {
             throw ActorError(
-                "too_many", "one turn sends at most \(Self.messagesPerRecordMax) messages", group: "message",
+                "too_many", "a turn can send at most \(Self.messagesPerRecordMax) messages", group: "message",
                 metadata: ["limit": String(Self.messagesPerRecordMax)])
         }
         for post in posts { try Self.checkSize(post.body, "the message") }
         guard posts.reduce(0, { $0 + $1.body.count }) <= RecordedValue.bytesMax else {
-            throw ActorError.tooLarge("what one turn sends", limit: RecordedValue.bytesMax)
+            throw ActorError.tooLarge("the data sent by one turn", limit: RecordedValue.bytesMax)
         }
         try shard.checkRoom(for: posts.map { ($0.target, message($0).byteCount) }, in: log)
         return posts

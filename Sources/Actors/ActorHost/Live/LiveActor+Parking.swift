@@ -44,7 +44,7 @@ extension LiveActor {
         run.park(parking)
         record(operations, tell)
         shard.logger.error(
-            "\(address) is parked, none of its code runs until it is released: \(parking.reason)")
+            "\(address) is parked and runs no code until it is released: \(parking.reason)")
         if parking.cause == .quarantined { shard.counters.quarantines += 1 }
         (phase, comesBack) = (.departing, false)
         let refusal = ActorError.parked(address, parking)
@@ -113,12 +113,12 @@ extension LiveActor {
             let refusal = ActorError.stateUnreadable
             let reason = failureRecord(of: error).message
             shard.tellUnreadable(
-                timerKey, "the state of \(address) does not fit its type: \(reason)",
+                timerKey, "cannot decode the stored state of \(address): \(reason)",
                 Parking(cause: .byHand, reason: refusal.message, since: now.rawValue))
             return setParked(stored, refusal)
         }
         do { try migrate() } catch {
-            let reason = "the database cannot be migrated: \(error)"
+            let reason = "the database migration failed: \(error)"
             shard.tellUnreadable(
                 timerKey, "\(address): \(reason)",
                 Parking(cause: .byHand, reason: reason, since: now.rawValue))
@@ -157,15 +157,17 @@ extension ActorError {
     /// The actor is parked; nothing was done.
     static func parked(_ address: ActorAddress, _ parking: Parking) -> ActorError {
         ActorError(
-            parking.statusName, "none of the code of \(address) runs until it is released: \(parking.reason)",
+            parking.statusName,
+            "\(address) is parked and runs no code until it is released: \(parking.reason)",
             group: "actor")
     }
 
     static let databaseUnreadable = ActorError(
-        "database_unreadable", "the actor's database cannot be migrated; the node's log says why",
+        "database_unreadable", "the actor's database migration failed; see the node's log for details",
         group: "actor")
 
     static let stateUnreadable = ActorError(
-        "state_unreadable", "the stored state does not fit the kind's State; the node's log says how",
+        "state_unreadable",
+        "the stored state cannot be decoded as the kind's State type; see the node's log for details",
         group: "actor")
 }

@@ -23,7 +23,7 @@ extension LiveActor {
 
     func park(_ steering: Steering, _ request: ShardRequest) {
         if let parking = run.record.parking, !isHeld {
-            return answer(request, "the actor is \(parking.statusName) already: \(parking.reason)")
+            return answer(request, "the actor is already \(parking.statusName): \(parking.reason)")
         }
         let parking = run.record.parking ?? Self.parking(by: steering, at: now)
         let (memory, tell) = note(steering, request, parking.reason)
@@ -38,7 +38,7 @@ extension LiveActor {
             return answer(request, "the actor is not parked")
         }
         try refuseIfHalfRestored()
-        let (memory, tell) = note(steering, request, "its code runs again")
+        let (memory, tell) = note(steering, request, "the actor was released")
         leaveReleased(memory, tell)
     }
 

@@ -13,7 +13,7 @@ extension LiveActor {
         try takeHold()
         interruptSteps()
         run.pause(steering.describe("paused"), at: now)
-        let (memory, tell) = note(steering, request, "the run stands still")
+        let (memory, tell) = note(steering, request, "the run was paused")
         record(memory, tell)
         closeRun()
         touch()
@@ -43,7 +43,7 @@ extension LiveActor {
         guard try admit(.resume, request) != nil else { return }
         try takeHold(needsCode: true)
         run.resume(at: now)
-        let (memory, tell) = note(steering, request, "the run goes on")
+        let (memory, tell) = note(steering, request, "the run was resumed")
         goOn(memory, tell)
     }
 
@@ -56,7 +56,7 @@ extension LiveActor {
         interruptSteps()
         let (operations, tellSenders) = releaseAllMessages(Self.runEndedError)
         guard isUndone else {
-            let (memory, tell) = note(steering, request, "the run is cancelled")
+            let (memory, tell) = note(steering, request, "the run was cancelled")
             closeRun()
             run.end(.cancelled, nil, at: now)
             return recordEnd(operations + memory) {
@@ -65,7 +65,7 @@ extension LiveActor {
             }
         }
         run.cancelUndoing(steering.describe("cancelled"), at: now)
-        let (memory, tell) = note(steering, request, "what the run has done is undone, then it is cancelled")
+        let (memory, tell) = note(steering, request, "the run will be rolled back and then cancelled")
         goOn(operations + memory) {
             tell()
             tellSenders()

@@ -86,7 +86,7 @@ extension LiveActor {
             let expired = time > span ? mailbox.expire(queue, before: time - span) : []
             guard !expired.isEmpty else { continue }
             let error = ActorError(
-                "message_expired", "the message has waited in \"\(queue)\" longer than \(retention)",
+                "message_expired", "the message expired after \(retention) in queue \"\(queue)\"",
                 group: "queue")
             var operations = expired.map {
                 TurnOperation.delete(.message, id: TurnOperation.itemID($0.number))
@@ -119,7 +119,7 @@ extension LiveActor {
             hasWorked = worked
             return worked
         } catch {
-            shard.logger.error("the history of \(address) cannot be read: \(error)")
+            shard.logger.error("cannot read the history of \(address): \(error)")
             return true
         }
     }
@@ -129,7 +129,7 @@ extension LiveActor {
     func keepUndelivered(_ message: OutgoingMessage) -> [TurnOperation] {
         shard.counters.messagesUndelivered += 1
         shard.logger.error(
-            "a message of \(address) to its own queue \"\(message.queue)\" comes after the end of its run")
+            "\(address) sent a message to its own queue \"\(message.queue)\" after its run ended")
         var messages = undelivered()
         let operations = messages.add(
             UndeliveredMessage(

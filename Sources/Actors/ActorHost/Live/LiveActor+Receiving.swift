@@ -92,7 +92,7 @@ extension LiveActor {
         }
         shard.logger.error(
             """
-            a message of \(address) to the queue "\(message.queue)" of \(message.target) was not delivered: \
+            cannot deliver a message from \(address) to queue "\(message.queue)" of \(message.target): \
             \(error?.message ?? "unknown error")
             """)
         touch()
@@ -111,7 +111,7 @@ extension LiveActor {
             for item in try shard.store.items(of: id, in: partition, space: .undelivered) {
                 try messages.restore(id: item.id, value: item.body)
             }
-        } catch { shard.logger.error("the undelivered messages of \(address) cannot be read: \(error)") }
+        } catch { shard.logger.error("cannot read the undelivered messages of \(address): \(error)") }
         undeliveredMessages = messages
         return messages
     }

@@ -16,7 +16,7 @@ extension LiveActor {
         if let unreadable, !wasParked { throw unreadable }
         let recovery = try recovery(by: steering.by)
         guard recovery != nil || wasParked else {
-            return answer(request, "the run is \(run.record.status.name), there is nothing to recover")
+            return answer(request, "the run is \(run.record.status.name) and does not need recovery")
         }
         let told = note(steering, request, Self.describe(recovery, wasParked: wasParked))
         var operations = told.memory
@@ -34,7 +34,7 @@ extension LiveActor {
         guard run.record.status == .failed else {
             let pardon = FailureRecord(
                 type: "Recovered",
-                message: "\(person.isEmpty ? "somebody" : person) gave the step fresh attempts")
+                message: "\(person.isEmpty ? "an operator" : person) reset the step's attempts")
             return run.history.forgivingCrashes(at: time, type: RunCore.processDied, by: pardon)
         }
         do throws(RecoveryRefusal) {
@@ -64,16 +64,16 @@ extension LiveActor {
     }
 
     private static func describe(_ recovery: RunRecovery?, wasParked: Bool) -> String {
-        let release = wasParked ? ["its code runs again"] : []
+        let release = wasParked ? ["the actor was released"] : []
         guard let recovery else { return release.joined() }
         let places = recovery.reopened.prefix(5).map { "\"\($0)\"" }.joined(separator: ", ")
         let what =
             if recovery.isRollback {
-                "\(places) is undone with fresh attempts"
+                "the rollback of \(places) will be retried"
             } else if places.isEmpty {
-                "the run's code goes over its history again"
+                "the run will replay its history"
             } else {
-                "the run goes on at \(places) with fresh attempts"
+                "the run will retry \(places)"
             }
         return (release + [what]).joined(separator: "; ")
     }

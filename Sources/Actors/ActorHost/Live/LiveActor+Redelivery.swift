@@ -150,7 +150,7 @@ extension LiveActor {
             queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions())
         guard let queued = enqueue(letter, requester: nil) else {
             shard.logger.error(
-                "message \(message.number) of \(address) is dropped: the queue \"\(queue)\" is full")
+                "dropped message \(message.number) of \(address): queue \"\(queue)\" is full")
             return []
         }
         return [.put(.message, id: TurnOperation.itemID(queued.number), queued.encoded())]

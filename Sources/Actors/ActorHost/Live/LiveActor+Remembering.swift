@@ -33,7 +33,7 @@ extension LiveActor {
                 try deduplication.restore(id: identity.encoded, value: value)
             }
         } catch {
-            shard.logger.error("a request that \(address) remembers cannot be read: \(error)")
+            shard.logger.error("cannot read a deduplication entry of \(address): \(error)")
             throw .internalError
         }
         return deduplication.check(identity)
@@ -68,7 +68,7 @@ extension LiveActor {
                 guard phase == .awake, shard.live[address] === self, !shard.isStopping else { return }
                 do { try readPage() } catch {
                     return shard.logger.error(
-                        "the requests that \(address) remembers cannot be read: \(error)")
+                        "cannot read the deduplication entries of \(address): \(error)")
                 }
                 guard deduplication.unreadFrom == nil else { return readOn() }
                 // The request that woke the actor could forget nothing, and may be the only one.
@@ -99,7 +99,7 @@ extension LiveActor {
         case .message(let number):
             guard case .request(_, _, let timeout, _) = request.request.operation else {
                 return request.reply(
-                    .failure(.badRequest("this request's identity was used for another request")))
+                    .failure(.badRequest("this request ID was already used for a different request")))
             }
             wait(for: number, timeout, request)
         case .reply(let bytes):
@@ -107,7 +107,7 @@ extension LiveActor {
                 let reply = try ReplyRecord.decode(bytes)
                 whenCommitted { request.reply(reply) }
             } catch {
-                shard.logger.error("a recorded reply of \(address) cannot be read: \(error)")
+                shard.logger.error("cannot read a stored response of \(address): \(error)")
                 request.reply(.failure(.internalError))
             }
         }

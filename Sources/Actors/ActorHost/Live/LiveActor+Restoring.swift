@@ -18,7 +18,8 @@ extension LiveActor {
     func refuseIfHalfRestored() throws(ActorError) {
         guard run.record.parking?.reason.hasPrefix(Steering.halfRestored) == true else { return }
         throw ActorError(
-            "half_restored", "\(address) is half restored: repeat `apus actors restore`", group: "actor")
+            "half_restored", "\(address) is only partly restored; run `apus actors restore` again",
+            group: "actor")
     }
 
     private func refuseUnlessParked() throws(ActorError) {
@@ -52,7 +53,7 @@ extension LiveActor {
         try refuseUnlessParked()
         let (piece, parking) = (try ActorImage(piece: text, in: log), parking(restoring: source))
         guard piece.head != nil || run.record.parking?.reason == parking.reason else {
-            throw ActorError.notRestorable("another restore of \(address) has come in between")
+            throw ActorError.notRestorable("another restore of \(address) has started in the meantime")
         }
         var operations = try piece.head.map(replace) ?? []
         operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
@@ -61,7 +62,7 @@ extension LiveActor {
         run.park(piece.isLast ? whole : parking)
         refusal = .parked(address, parking)
         if piece.isLast {
-            let (memory, tell) = note(steering, request, "the actor is restored from \(source)")
+            let (memory, tell) = note(steering, request, "the actor was restored from \(source)")
             record(operations + memory, tell)
         } else {
             let outcome = SteeringOutcome(changed: true, detail: parking.reason)
@@ -104,9 +105,9 @@ extension ActorImage {
                 _ = try JSONScanner.validate(json.span)
             }
             guard try head.runRecord(at: 0).status != .destroyed, head.position <= log.position else {
-                throw WireError.invalid("it shows no actor of this partition's past")
+                throw WireError.invalid("it is not an earlier state of an actor in this partition")
             }
-        } catch { throw .notRestorable("the image cannot be used: \(error)") }
+        } catch { throw .notRestorable("invalid actor image: \(error)") }
     }
 }
 
@@ -131,7 +132,7 @@ extension ActorImage.Item {
             var schedules = ScheduleBook()
             return try schedules.restore(id: id, value: body)
         }
-        if !fits { throw WireError.invalid("an item does not fit its identifier") }
+        if !fits { throw WireError.invalid("an item does not match its identifier") }
     }
 }
 

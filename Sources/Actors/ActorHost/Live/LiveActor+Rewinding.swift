@@ -14,7 +14,7 @@ extension LiveActor {
         if !isPreview || run.onlyAttempt == nil { try admit(.rewind, request) }
         try loadHistory()
         let plan = try rewind(to: step)
-        if isPreview { return answer(request, "the run would go back to \(Self.describe(plan))") }
+        if isPreview { return answer(request, "the run would be rewound to \(Self.describe(plan))") }
         try takeHold(needsCode: true)
         interruptSteps()
         closeRun()
@@ -25,7 +25,7 @@ extension LiveActor {
             apply(rewind.recovery)
             + rewind.returned.map { putBack($0, after: .zero, delivery: $0.delivery) }
         shard.parkedRuns.remove(timerKey)
-        let (memory, tell) = note(steering, request, "the run goes back to \(Self.describe(rewind))")
+        let (memory, tell) = note(steering, request, "the run was rewound to \(Self.describe(rewind))")
         goOn(operations + memory, tell)
     }
 
@@ -47,14 +47,15 @@ extension LiveActor {
         }
         var parts = ["\"\(rewind.target)\""]
         if !rewind.repeated.isEmpty {
-            parts.append("what has happened outside happens once more: \(list(rewind.repeated))")
+            parts.append("these external effects will be repeated: \(list(rewind.repeated))")
         }
         if !rewind.turns.isEmpty {
-            parts.append("what these turns have changed stays, and they come again: \(list(rewind.turns))")
+            parts.append("these turns keep their changes and will run again: \(list(rewind.turns))")
         }
         if !rewind.returned.isEmpty {
             let count = rewind.returned.count
-            parts.append(count == 1 ? "a message is taken again" : "\(count) messages are taken again")
+            parts.append(
+                count == 1 ? "1 message will be redelivered" : "\(count) messages will be redelivered")
         }
         return parts.joined(separator: "; ")
     }
@@ -86,7 +87,7 @@ extension LiveActor {
         }
         shard.parkedRuns.remove(timerKey)
         let (memory, tell) = note(
-            steering, request, "the run begins anew" + (input == nil ? "" : ", with another input"))
+            steering, request, "the run was restarted" + (input == nil ? "" : " with new input"))
         goOn(operations + memory, tell)
     }
 }

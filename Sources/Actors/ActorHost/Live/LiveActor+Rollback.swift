@@ -117,7 +117,7 @@ extension LiveActor {
                     shard.executor.perform { self.whenFree { self.undoLast(under: scope, continuation) } }
                 }
             } catch let failure as StepFailure {
-                shard.logger.error("\(address) could not undo \"\(failure.step)\": \(failure.message)")
+                shard.logger.error("\(address) failed to roll back \"\(failure.step)\": \(failure.message)")
             }
         }
     }
@@ -134,7 +134,9 @@ extension LiveActor {
                 return continuation.resume(throwing: RunClosed())
             }
             stall(
-                "the history has a rollback at \"\(run.history.path(of: node))\", and the code has none there"
+                """
+                the history has a rollback at "\(run.history.path(of: node))", but the code has none there
+                """
             )
             return continuation.resume(throwing: RunClosed())
         }

@@ -35,7 +35,10 @@ extension LiveActor {
             guard output.count <= RunRecord.outputBytesMax else {
                 // To fail would undo what was done; other code can return less.
                 return stall(
-                    "the run returns \(output.count) bytes, and \(RunRecord.outputBytesMax) are the limit")
+                    """
+                    the run's result is \(output.count) bytes, which exceeds the limit of \
+                    \(RunRecord.outputBytesMax)
+                    """)
             }
             run.complete(with: output == Payload.null.bytes ? nil : output, at: now)
             code.finish()
@@ -102,7 +105,7 @@ extension LiveActor {
     }
 
     static let runEndedError = ActorError(
-        "run_ended", "the run that takes the queue's messages has ended", group: "actor")
+        "run_ended", "the run that reads this queue has ended", group: "actor")
 
     /// The run is parked: the code does not fit its history (W7). Fixed code continues it at the next start.
     /// - Parameter isQuarantined: it ends processes (W13), so no start and no change of owner wakes it; what
@@ -126,8 +129,10 @@ extension LiveActor {
         guard !run.isClosed, run.history.isOpen(scope) else { return nil }
         if run.history.entryCount >= options.historyMax, run.history.unvisitedEntries == 0 {
             stall(
-                "the history holds \(run.history.entryCount) operations, the kind's limit (historyMax); "
-                    + "use a loop")
+                """
+                the history has reached the kind's limit of \(run.history.entryCount) operations \
+                (historyMax); use a loop
+                """)
             return nil
         }
         do {

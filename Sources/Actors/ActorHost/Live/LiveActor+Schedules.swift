@@ -26,7 +26,7 @@ extension LiveActor {
             }
             do { try schedules.check(schedule, besides: names) } catch {
                 throw ActorError(
-                    "too_many", "an actor has at most \(ScheduleBook.schedulesMax) schedules",
+                    "too_many", "an actor can have at most \(ScheduleBook.schedulesMax) schedules",
                     group: "schedule", metadata: ["limit": String(ScheduleBook.schedulesMax)])
             }
             names.insert(schedule.name)
@@ -93,8 +93,8 @@ extension LiveActor {
         let failure = failureRecord(of: error)
         shard.logger.error(
             """
-            the action "\(firing.action)" of \(address), which came by the schedule "\(firing.schedule)", \
-            failed: \(failure.type): \(failure.message)
+            action "\(firing.action)" of \(address), started by schedule "\(firing.schedule)", failed: \
+            \(failure.type): \(failure.message)
             """)
         return "\(failure.type): \(failure.message)"
     }
@@ -133,7 +133,7 @@ extension LiveActor {
             schedules.interrupt(firing)
         case .failure(let error):
             record(end(firing, .failed("\(error.group).\(error.code): \(error.message)"))) {}
-        case .success: record(end(firing, .failed("it has no output"))) {}
+        case .success: record(end(firing, .failed("the action returned no output"))) {}
         }
         arm()
     }
@@ -142,8 +142,8 @@ extension LiveActor {
 
     func unschedule(_ steering: Steering, _ name: String, _ request: ShardRequest) {
         let operations = schedules.cancel(name).map(TurnOperation.init)
-        guard !operations.isEmpty else { return answer(request, "there is no schedule \"\(name)\"") }
-        let (memory, tell) = note(steering, request, "the schedule \"\(name)\" has ended")
+        guard !operations.isEmpty else { return answer(request, "schedule \"\(name)\" does not exist") }
+        let (memory, tell) = note(steering, request, "schedule \"\(name)\" was cancelled")
         record(operations + memory, tell)
         arm()
     }

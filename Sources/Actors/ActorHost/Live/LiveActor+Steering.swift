@@ -64,8 +64,8 @@ extension LiveActor {
             throw ActorError(
                 "not_pausable",
                 """
-                the step "\(step)" is under way and may be tried only once; give the command \
-                when the step has ended
+                step "\(step)" is in progress and cannot be retried; repeat the command after the step \
+                finishes
                 """, group: "actor")
         case .impossible(let why): throw ActorError("not_recoverable", why, group: "actor")
         }
@@ -98,6 +98,6 @@ extension LiveActor {
 extension Steering {
     /// Who has done what to something, and why.
     func describe(_ deed: String) -> String {
-        "\(by.isEmpty ? "somebody" : by) has \(deed) it" + (reason.isEmpty ? "" : ": \(reason)")
+        "\(deed) by \(by.isEmpty ? "an operator" : by)" + (reason.isEmpty ? "" : ": \(reason)")
     }
 }

@@ -263,7 +263,7 @@ extension LiveActor {
         step.givenUp = step.attempt
         let limit = step.request.timeout.map { "\($0)" } ?? ""
         failed(
-            step, FailureRecord(type: "TimedOut", message: "the attempt took longer than \(limit)"),
+            step, FailureRecord(type: "TimedOut", message: "the attempt timed out after \(limit)"),
             isTimeout: true)
         giveUp(step)
     }
@@ -288,9 +288,9 @@ extension LiveActor {
         shard.retries.note(shard.reading.monotonic) { others in
             shard.logger.warning(
                 """
-                step "\(run.history.path(of: step.node))" of \(address) has failed \(progress.attempts) \
-                times and is tried again in \(delay): \(last.failure.type): \(last.failure.message)\
-                \(others > 0 ? " (and \(others) more failures of steps since the last such line)" : "")
+                step "\(run.history.path(of: step.node))" of \(address) failed on attempt \
+                \(progress.attempts); retrying in \(delay): \(last.failure.type): \
+                \(last.failure.message)\(others > 0 ? " (\(others) similar messages suppressed)" : "")
                 """,
                 metadata: [
                     "actor": "\(address)", "step": "\(run.history.path(of: step.node))",

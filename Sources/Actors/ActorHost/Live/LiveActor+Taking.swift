@@ -63,7 +63,7 @@ extension LiveActor {
     }
 
     static func waitedInVain(_ path: HistoryPath) -> String {
-        "the history has that \"\(path)\" ran out of time, and the code waits there without a limit"
+        "the history records a timeout at \"\(path)\", but the code waits there without a timeout"
     }
 
     /// Gives waiting messages to the run, if it waits for such.

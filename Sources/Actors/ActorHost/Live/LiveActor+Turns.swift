@@ -40,7 +40,7 @@ extension LiveActor {
                 let result = 2 * ((value as? RecordedValue)?.bytes.count ?? 0)
                 let bytes = change.count + effects.byteCount + commit.operations.byteCount + result + others
                 guard bytes <= Self.turnBytesMax else {
-                    throw ActorError.tooLarge("what one turn changes", limit: Self.turnBytesMax)
+                    throw ActorError.tooLarge("the data changed by one turn", limit: Self.turnBytesMax)
                 }
                 var turn = try recordable(effects)
                 turn.operations.append(.changeDatabase(change))
@@ -74,11 +74,11 @@ extension LiveActor {
         }
         guard freeNumbers >= messages.count else {
             throw ActorError(
-                "too_many", "one turn sends at most \(Self.messagesPerRecordMax) messages", group: "message",
+                "too_many", "a turn can send at most \(Self.messagesPerRecordMax) messages", group: "message",
                 metadata: ["limit": String(Self.messagesPerRecordMax)])
         }
         guard messages.reduce(0, { $0 + $1.body.count }) <= RecordedValue.bytesMax else {
-            throw ActorError.tooLarge("what one turn sends", limit: RecordedValue.bytesMax)
+            throw ActorError.tooLarge("the data sent by one turn", limit: RecordedValue.bytesMax)
         }
         try check(effects.schedules)
         turn.posts = try checked(effects.posts)

@@ -22,7 +22,10 @@ extension LiveActor {
             guard version <= latest else {
                 let path = self.run.history.path(of: node)
                 self.stall(
-                    "the run follows version \(version) of \"\(path)\", and this code has only \(latest)")
+                    """
+                    the run uses version \(version) of "\(path)", but this code supports only versions up \
+                    to \(latest)
+                    """)
                 return resume(.failure(RunClosed()))
             }
             resume(.success(version))

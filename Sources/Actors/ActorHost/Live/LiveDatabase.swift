@@ -77,11 +77,11 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         _ access: DatabaseAccess, in turn: UInt64, _ body: (ActorDatabase) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
         guard apus_guest_stack_left() >= Self.stackBytesMin else {
-            throw DatabaseError(.limit, "the thread's stack is nearly used up, as by endless recursion")
+            throw DatabaseError(.limit, "the thread's stack is almost full; check for infinite recursion")
         }
         return try lock.withLock { (_) throws(DatabaseError) -> Value in
             guard turn == self.turn, !isOver.load(ordering: .relaxed) else {
-                throw DatabaseError(.ended, "the turn that this database was given to is over")
+                throw DatabaseError(.ended, "the database cannot be used after its turn has ended")
             }
             let database = opened()
             if !isOpen {
@@ -160,7 +160,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         try use(.read, in: turn) { (database) throws(DatabaseError) in
             let size = try database.byteCount()
             guard offset >= 0, offset % PageDelta.pageBytes == 0, offset <= size else {
-                throw DatabaseError(.value, "there is no piece at \(offset) in \(size) bytes")
+                throw DatabaseError(.value, "offset \(offset) is not a valid chunk offset in \(size) bytes")
             }
             var bytes: [UInt8] = []
             for page in offset / PageDelta.pageBytes..<size / PageDelta.pageBytes
@@ -178,7 +178,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         try use(.write, in: turn) { (database) throws(DatabaseError) in
             guard piece.size <= Self.changeBytesMax else {
                 throw DatabaseError(
-                    .limit, "a file that replaces a database has at most \(Self.changeBytesMax >> 20) MiB")
+                    .limit, "an imported database file can be at most \(Self.changeBytesMax >> 20) MiB")
             }
             if piece.offset == 0 { incoming = (piece.version, []) }
             let place = incoming.bytes.count
@@ -186,7 +186,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
                 place + piece.bytes.count <= piece.size
             else {
                 throw DatabaseError(
-                    .value, "the piece at \(piece.offset) does not follow the \(place) bytes that have come")
+                    .value, "the chunk at offset \(piece.offset) is out of order; expected offset \(place)")
             }
             incoming.bytes += piece.bytes
             guard incoming.bytes.count == piece.size else { return false }
@@ -233,8 +233,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
                 throw DatabaseError(
                     .limit,
                     """
-                    one turn changes at most \(Self.changeBytesMax >> 20) MiB of the database, and this one \
-                    would change \(change.count >> 20) MiB; spread it over several turns
+                    this turn would change \(change.count >> 20) MiB of the database, but the limit is \
+                    \(Self.changeBytesMax >> 20) MiB; split the work across several turns
                     """)
             }
             commits.withLock { $0.append(Commit(revision: database.revision)) }

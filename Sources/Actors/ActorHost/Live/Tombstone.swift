@@ -109,6 +109,6 @@ extension TurnOperation {
 
 extension ActorError {
     static func destroyed(_ address: ActorAddress) -> ActorError {
-        ActorError("destroyed", "the actor \(address) was destroyed", group: "actor")
+        ActorError("destroyed", "actor \(address) was destroyed", group: "actor")
     }
 }

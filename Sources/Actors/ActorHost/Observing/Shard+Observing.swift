@@ -49,7 +49,7 @@ extension Shard {
             (actor.document, actor.steeredAt) = (view.document, view.steeredAt)
             observed.set(actor, at: address, in: log.id)
         } catch {
-            logger.error("\(address) cannot be observed: \(error)")
+            logger.error("cannot observe \(address): \(error)")
             observer.end(of: address, .internalError)
         }
     }
@@ -141,7 +141,7 @@ extension Shard {
             observed[address]?.phase = isTold ? .resting(hasChanged: false) : .calm
             if isTold { rest(address, epoch, for: settings.observingPause) }
         } catch {
-            logger.error("\(address) cannot be observed any more: \(error)")
+            logger.error("stopped observing \(address): \(error)")
             for observer in takeObservers(of: address) { observer.end(of: address, .internalError) }
         }
     }

@@ -28,7 +28,7 @@ package enum Rehearsal {
         defer { host.abandon() }
         let watch = Task {
             try await Task.sleep(for: patience)
-            answer.yield("the code has not gone over the history within \(patience)")
+            answer.yield("the replay did not finish within \(patience)")
         }
         defer { watch.cancel() }
         for await misfit in answers { return misfit }
@@ -46,7 +46,7 @@ private final class RehearsalStore: HostStore {
         actor = try run.actor
         history = try run.items
         guard let ring = HashRing(partitionCount: 1, seed: (0, 0)), run.cluster.count == 2 else {
-            throw StoreError.damaged(what: "a saved run", detail: "it names no cluster")
+            throw StoreError.damaged(what: "a saved run", detail: "the cluster ID is missing")
         }
         identity = StoreIdentity(
             cluster: ClusterID(high: run.cluster[0], low: run.cluster[1]), node: NodeID(rawValue: 1),

@@ -113,7 +113,7 @@ enum Thread {
                 return nil
             }, context.toOpaque())
         // Without its threads a host cannot work at all, and nothing was promised yet.
-        precondition(result == 0, "the system refuses a thread: error \(result)")
+        precondition(result == 0, "cannot create a thread: error \(result)")
         #if os(Linux)
         pthread_detach(thread)
         #endif

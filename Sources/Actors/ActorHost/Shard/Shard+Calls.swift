@@ -28,7 +28,7 @@ extension Shard {
                 executor.post { [self] in perform(message, place) }
             }
         } catch {
-            logger.error("the calls of actions in partition \(log.id.rawValue) cannot be read: \(error)")
+            logger.error("cannot read the pending action calls of partition \(log.id.rawValue): \(error)")
         }
     }
 
@@ -63,7 +63,10 @@ extension Shard {
         {
             // Where a parent has ended, nobody else hears of it.
             logger.warning(
-                "\(steering.name) of \(message.target) for \(message.sender) was refused: \(error.message)")
+                """
+                \(steering.name) of \(message.target), requested by \(message.sender), was rejected: \
+                \(error.message)
+                """)
         }
         var result = result
         if case .success(.created(let isNew, _)) = result {
@@ -87,9 +90,9 @@ extension MessagePlace {
     }
 
     fileprivate init(id: [UInt8], in log: OwnedPartition) throws(WireError) {
-        guard id.count == 16 else { throw .invalid("a call's name has 16 bytes, not \(id.count)") }
+        guard id.count == 16 else { throw .invalid("a call ID must be 16 bytes, not \(id.count)") }
         guard let source = UInt32(exactly: try TurnOperation.itemNumber(Array(id[..<8]))) else {
-            throw .invalid("a call of no partition")
+            throw .invalid("a call has an invalid partition")
         }
         self.init(
             log: log, source: PartitionID(rawValue: source), flow: .request,

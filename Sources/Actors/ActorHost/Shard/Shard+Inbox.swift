@@ -63,8 +63,8 @@ extension Shard {
         guard lost > 0 else { return }
         logger.error(
             """
-            partition \(batch.destination.rawValue) has acknowledged \(lost) messages of partition \
-            \(batch.source.rawValue) that it does not know: its log has lost records
+            partition \(batch.destination.rawValue) acknowledged \(lost) messages from partition \
+            \(batch.source.rawValue) but has no record of them; its log has lost records
             """)
     }
 
@@ -76,10 +76,10 @@ extension Shard {
             refuse(message, place, error)
             return .performed
         } catch let error as StoreError {
-            logger.error("a message to \(message.target) has to wait: \(error)")
+            logger.error("delivery of a message to \(message.target) is delayed: \(error)")
             return .failed
         } catch {
-            logger.error("a message to \(message.target) cannot be performed: \(error)")
+            logger.error("cannot process a message to \(message.target): \(error)")
             refuse(message, place, .internalError)
             return .performed
         }
@@ -148,7 +148,7 @@ extension Shard {
         }
         guard case .send(let queue, _, _) = message.content else { return .failed }
         throw ActorError(
-            "full", "the queue \"\(queue)\" was full for \(settings.fullQueuePatience)", group: "queue")
+            "full", "queue \"\(queue)\" stayed full for \(settings.fullQueuePatience)", group: "queue")
     }
 
     /// A message that can never be performed: who sent it is told, and what follows goes on.
@@ -213,7 +213,7 @@ extension Shard {
             _ = append(ActorCommit.record(of: stored.id, answer, operations + [note(place)]), to: log)
             return .performed
         } catch {
-            logger.error("an answer to \(message.target) has to wait: \(error)")
+            logger.error("delivery of a response to \(message.target) is delayed: \(error)")
             return .failed
         }
     }
@@ -245,8 +245,8 @@ extension Shard {
             counters.messagesUndelivered += 1
             logger.error(
                 """
-                a message of \(message.target) to the queue "\(queue)" of \(message.sender) was not \
-                delivered, and its sender is gone
+                cannot deliver a message from \(message.target) to queue "\(queue)" of \(message.sender), \
+                and the sender no longer exists
                 """)
         }
         record([note(place)], in: place.log)

@@ -29,7 +29,7 @@ extension Shard {
         } catch {
             mail.isDamaged = true
             logger.error(
-                "the messages between partition \(log.id.rawValue) and others cannot be read: \(error)")
+                "cannot read the inbox and outbox of partition \(log.id.rawValue): \(error)")
         }
         guard !mail.outbox.isEmpty else { return }
         mailBusy.insert(log.id)
@@ -102,8 +102,8 @@ extension Shard {
         if lost > 0 {
             logger.error(
                 """
-                partition \(shipment.batch.destination.rawValue) has \(lost) messages of partition \
-                \(partition.rawValue) that this log does not know: it has lost records
+                partition \(shipment.batch.destination.rawValue) received \(lost) messages from partition \
+                \(partition.rawValue) that are missing from this log; the log has lost records
                 """)
         }
         if mail.outbox.untrimmed >= Self.trimCount {
@@ -162,7 +162,7 @@ extension Shard {
 extension ActorError {
     static func outboxFull(_ target: ActorAddress) -> ActorError {
         ActorError(
-            "full", "too many messages wait for the partition of \(target); it does not take them now",
+            "full", "too many messages are queued for the partition of \(target); retry later",
             group: "outbox")
     }
 }

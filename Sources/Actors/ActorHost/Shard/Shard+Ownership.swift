@@ -84,7 +84,7 @@ extension Shard {
     func readLater(_ key: TimerKey, _ error: StoreError) {
         timers.schedule(key, at: (reading.wall + .seconds(1)).rawValue)
         failedReads.note(reading.monotonic) { _ in
-            logger.error("partition \(key.partition.rawValue) waits until it can be read: \(error)")
+            logger.error("cannot read partition \(key.partition.rawValue); retrying: \(error)")
         }
     }
 
@@ -114,7 +114,7 @@ extension Shard {
                 timers.schedule(key, at: time)
             }
         } catch {
-            logger.error("partition \(log.id.rawValue) cannot be read: \(error)")
+            logger.error("cannot read partition \(log.id.rawValue): \(error)")
         }
     }
 

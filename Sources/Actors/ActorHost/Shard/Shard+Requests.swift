@@ -114,7 +114,7 @@ extension Shard {
             let isMaker = try found.wasCreated(by: request.request.identity)
             let reply: Result<ActorReply, ActorError> =
                 mustBeNew && !isMaker
-                ? .failure(ActorError("duplicate_key", "the actor \(address) exists already", group: "actor"))
+                ? .failure(ActorError("duplicate_key", "actor \(address) already exists", group: "actor"))
                 : .success(.created(isMaker, ActorDescription.of(found)))
             return answerRead(request, with: reply)
         case .none(let left): tombstone = left

@@ -89,7 +89,7 @@ extension Shard {
             }
             return (stored.id.rawValue, events.last(event, count: count))
         } catch {
-            logger.error("the retained events of \(address) cannot be read: \(error)")
+            logger.error("cannot read the retained events of \(address): \(error)")
             return (0, [])
         }
     }

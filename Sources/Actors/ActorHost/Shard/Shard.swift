@@ -206,7 +206,7 @@ final class Shard: @unchecked Sendable {
             readLater(key, error)
         } catch {
             logger.error(
-                "actor \(key.actor.rawValue) of partition \(key.partition.rawValue) cannot wake: \(error)")
+                "cannot wake actor \(key.actor.rawValue) of partition \(key.partition.rawValue): \(error)")
         }
     }
 
@@ -340,7 +340,7 @@ final class Shard: @unchecked Sendable {
         guard let log = partitions[partition], log.isServing else { throw ActorError.notOwner }
         guard unborn[address, default: 0] < RunCore.strikesMax else {
             throw ActorError(
-                "quarantined", "the code that makes \(address) has trapped each time", group: "actor")
+                "quarantined", "the code that creates \(address) trapped on every attempt", group: "actor")
         }
         let actor = LiveActor(
             creating: address, kind: try kind(address), input: input, shard: self, in: log)

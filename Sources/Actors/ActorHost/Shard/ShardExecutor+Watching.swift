@@ -39,7 +39,10 @@ extension ShardExecutor {
     static let trapsMax = 1_024
     /// The partition has another owner by now, who does not hear of it.
     private static let uncounted =
-        "the process ends before everything is committed; the actor's next owner may not count this"
+        """
+        the process is exiting with uncommitted records; this failure may not count toward the actor's \
+        quarantine
+        """
     /// How long a shard may stand still because of users' code before the process ends, microseconds.
     private static let standstillMax: UInt64 = 60_000_000
     /// How long code that awaits may hold a thread before it makes way for others, microseconds.
@@ -76,7 +79,7 @@ extension ShardExecutor {
         guard now - watched.since >= reports?.patience ?? .max, stoodSince.load(ordering: .relaxed) == 0
         else { return }
         stoodSince.store(watched.since, ordering: .relaxed)
-        reports?.tell("\(name) stands still; its actors wait")
+        reports?.tell("\(name) is blocked; its actors cannot run")
     }
 
     /// Gives the seat to another thread, if the guest is still there.
@@ -141,7 +144,7 @@ extension ShardExecutor {
         }
         for detached in slow {
             let place = detached.guest.describe(isTurn: detached.isTurn)
-            reports?.tell("\(place) holds a thread; \(name) goes on with another one")
+            reports?.tell("\(place) is blocking a thread; \(name) continues on a new thread")
         }
         for (detached, loss) in lost {
             give(up: detached.guest, isTurn: detached.isTurn, isForgotten: detached.isGivenUp, loss)
@@ -161,7 +164,9 @@ extension ShardExecutor {
     /// - Parameter isForgotten: nobody waits for the guest any more.
     private func give(up guest: any Guest, isTurn: Bool, isForgotten: Bool = false, _ loss: GuestLoss) {
         let isFull = watched.traps >= Self.trapsMax
-        if isFull { reports?.tell("traps have ended \(watched.traps) threads of \(name); the process ends") }
+        if isFull {
+            reports?.tell("traps have terminated \(watched.traps) threads of \(name); the process is exiting")
+        }
         post { [self] in
             if !isForgotten { guest.lost(loss, isTurn: isTurn) }
             guard case .trapped(let trap) = loss, trap.isFatal || isFull else { return }

@@ -84,7 +84,7 @@ public struct ActorMessage: Hashable, Sendable {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
         guard version == Self.version else {
-            throw .version(what: "message of an actor", found: UInt64(version), newest: UInt64(Self.version))
+            throw .version(what: "actor message", found: UInt64(version), newest: UInt64(Self.version))
         }
         let sender = try reader.address()
         let target = try reader.address()
@@ -110,7 +110,7 @@ public struct ActorMessage: Hashable, Sendable {
             let queue = try reader.string()
             let body = try reader.blob()
             content = .returned(queue: queue, body: body, error: try reader.blob())
-        case let tag: throw .unknown(what: "content of a message", value: UInt64(tag))
+        case let tag: throw .unknown(what: "message content", value: UInt64(tag))
         }
         try reader.finish()
         return ActorMessage(sender: sender, target: target, life: life, content: content)

@@ -29,7 +29,7 @@ public struct InboxCore: Sendable {
         var reader = ByteReader(value)
         let version = try reader.byte()
         guard version == Self.version else {
-            throw .version(what: "line of an inbox", found: UInt64(version), newest: UInt64(Self.version))
+            throw .version(what: "inbox watermark", found: UInt64(version), newest: UInt64(Self.version))
         }
         let number = try reader.varint().countable("a message's number")
         try reader.finish()

@@ -76,7 +76,7 @@ public struct MessageBatch: Hashable, Sendable {
         for _ in 0..<count {
             let message = try ActorMessage.decode(try reader.blob())
             guard message.isAnswer == (flow == .answer) else {
-                throw .invalid("a message in the stream of the other direction")
+                throw .invalid("a message is in the stream for the opposite direction")
             }
             messages.append(message)
         }

@@ -90,11 +90,11 @@ public struct OutboxCore: Sendable {
             let version = try reader.byte()
             guard version == Self.version else {
                 throw .version(
-                    what: "line of an outbox", found: UInt64(version), newest: UInt64(Self.version))
+                    what: "outbox watermark", found: UInt64(version), newest: UInt64(Self.version))
             }
             state.acknowledged = try reader.varint().countable("a message's number")
             try reader.finish()
-            guard state.entries.isEmpty else { throw .invalid("the line of a stream behind its messages") }
+            guard state.entries.isEmpty else { throw .invalid("a stream's watermark follows its messages") }
             state.trimmed = state.acknowledged
         } else {
             guard number == state.last + 1 else {
@@ -102,7 +102,7 @@ public struct OutboxCore: Sendable {
             }
             let message = try ActorMessage.decode(value)
             guard message.isAnswer == (stream.flow == .answer) else {
-                throw .invalid("a message in the stream of the other direction")
+                throw .invalid("a message is in the stream for the opposite direction")
             }
             state.entries.append(Entry(message: message, position: .zero))
             state.bytes += message.byteCount
@@ -252,7 +252,7 @@ public struct OutboxCore: Sendable {
     }
 
     private static func readID(_ id: [UInt8]) throws(WireError) -> (Stream, number: UInt64) {
-        guard id.count == 13 else { throw .invalid("a message's place has 13 bytes, not \(id.count)") }
+        guard id.count == 13 else { throw .invalid("a message position must be 13 bytes, not \(id.count)") }
         let (flow, destination) = try MessageFlow.readID(Array(id[..<5]))
         let number = try TurnOperation.itemNumber(Array(id[5...])).countable("a message's number")
         return (Stream(destination: destination, flow: flow), number)
@@ -266,7 +266,7 @@ extension MessageFlow {
     }
 
     static func readID(_ id: [UInt8]) throws(WireError) -> (MessageFlow, PartitionID) {
-        guard id.count == 5 else { throw .invalid("a stream's name has 5 bytes, not \(id.count)") }
+        guard id.count == 5 else { throw .invalid("a stream ID must be 5 bytes, not \(id.count)") }
         var reader = ByteReader(id)
         let flow = try MessageFlow.read(&reader)
         return (flow, PartitionID(rawValue: (try reader.fixed(UInt32.self)).byteSwapped))

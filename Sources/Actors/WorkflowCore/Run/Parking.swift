@@ -30,7 +30,7 @@ public struct Parking: Hashable, Sendable {
     static func read(_ reader: inout ByteReader) throws(WireError) -> Parking {
         let raw = try reader.byte()
         guard let cause = Cause(rawValue: raw) else {
-            throw .unknown(what: "cause of a parking", value: UInt64(raw))
+            throw .unknown(what: "parking cause", value: UInt64(raw))
         }
         return Parking(cause: cause, reason: try reader.string(), since: try reader.varint())
     }

@@ -22,11 +22,12 @@ extension RunCore {
         let status = record.status
         switch command {
         case .pause where status.hasEnded || status.standsStill:
-            return .nothingToDo("the run is \(status.name), there is nothing to pause")
+            return .nothingToDo("the run is \(status.name) and cannot be paused")
         case .resume:
-            return status == .paused ? .perform : .nothingToDo("the run is \(status.name), and not paused")
+            return status == .paused ? .perform : .nothingToDo("the run is \(status.name), not paused")
         case .rewind where record.life.rewinds.count >= RunLife.rewindsMax:
-            return .impossible("the run went back \(RunLife.rewindsMax) times already; begin it anew")
+            return .impossible(
+                "the run has reached the limit of \(RunLife.rewindsMax) rewinds; restart it instead")
         case .pause, .rewind, .restart: return onlyAttempt.map { .notNow(step: $0) } ?? .perform
         case .cancel(let undoing): return verdictOnCancel(undoing: undoing)
         }
@@ -34,15 +35,15 @@ extension RunCore {
 
     private func verdictOnCancel(undoing: Bool) -> Verdict {
         let status = record.status
-        guard !status.hasEnded else { return .nothingToDo("the run is \(status.name) already") }
+        guard !status.hasEnded else { return .nothingToDo("the run is already \(status.name)") }
         // A run that stands still in the middle of its undoing can at least be ended.
         if let failure = unwinding ?? record.failure, undoing || !status.standsStill {
             let cause = failure.isCancellation ? "was cancelled" : "has failed"
-            return .nothingToDo("the run \(cause), and is undone already")
+            return .nothingToDo("the run \(cause) and is already being rolled back")
         }
         guard undoing, !history.rollbacks(under: .root).isEmpty else { return .perform }
         guard status == .stalled else { return .undoFirst }
-        return .impossible("the run is stalled, so its code cannot undo anything: \(record.detail)")
+        return .impossible("the run is stalled and cannot be rolled back: \(record.detail)")
     }
 
     /// Notes who has steered the run.

@@ -106,8 +106,10 @@ extension RunCore {
                 || !history.hasProgressed(since: row[Self.processEndsMax - 1])
         else { return nil }
         return .quarantine(
-            "quarantined: the process has ended \(row.count) times in a row during step "
-                + "\"\(history.path(of: step.node))\"", noteRetry(step, as: ticket, at: time))
+            """
+            quarantined: the process crashed \(row.count) times in a row during step \
+            "\(history.path(of: step.node))"
+            """, noteRetry(step, as: ticket, at: time))
     }
 
     private mutating func failAfterCrash(_ ticket: Ticket, at time: Timestamp) -> StepMove? {
@@ -121,7 +123,7 @@ extension RunCore {
     private static func died(during attempt: UInt64) -> FailureRecord {
         FailureRecord(
             type: processDied,
-            message: "the process ended during attempt \(attempt); its outcome is unknown")
+            message: "the process exited during attempt \(attempt); its outcome is unknown")
     }
 
     /// Records that another attempt is due.
@@ -237,7 +239,7 @@ extension RunCore {
                 step.note(
                     FailureRecord(
                         type: "Interrupted",
-                        message: "the node gave up attempt \(step.attempts); its outcome is unknown"),
+                        message: "the node abandoned attempt \(step.attempts); its outcome is unknown"),
                     at: time)
             case .held, .committing:
                 guard case .step(.started, _, _, _)? = history.recorded(at: step.node) else { continue }

@@ -262,7 +262,7 @@ public struct RunCore: ~Copyable, Sendable {
             return (.running, "", history.passedAt())
         }
         switch wait.goal {
-        case .sleep: return (.sleeping, "its time", wait.since)
+        case .sleep: return (.sleeping, "a timer", wait.since)
         case .retry:
             let path = steps[ticket].map { "\(history.path(of: $0.node))" } ?? ""
             return (.retrying, "the next attempt of step \"\(path)\"", wait.since)

@@ -40,13 +40,13 @@ extension DatabaseConnection {
         _ call: CaptureCall, _ body: (CapturedPages) throws -> Void
     ) -> Int32 {
         do {
-            if faults?(call) == true { throw DatabaseError(.unavailable, "\(call) fails for a test") }
+            if faults?(call) == true { throw DatabaseError(.unavailable, "injected failure in \(call)") }
             try body(pages)
             return SQLITE_OK
         } catch {
             failure =
                 failure
-                ?? DatabaseError(.unavailable, "the pages of the database are not available: \(error)")
+                ?? DatabaseError(.unavailable, "cannot read the database pages: \(error)")
             return SQLITE_IOERR
         }
     }
@@ -56,7 +56,11 @@ extension DatabaseConnection {
             failure =
                 failure
                 ?? DatabaseError(
-                    .limit, "the transaction changes more than \(limits.changedBytesMax) bytes of pages")
+                    .limit,
+                    """
+                    the transaction exceeds the limit of \(limits.changedBytesMax) bytes of \
+                    changed pages
+                    """)
             return SQLITE_IOERR
         }
         return answer(.write) {

@@ -106,7 +106,7 @@ final class DatabaseConnection {
             return (known, sql.utf8.count)
         }
         guard !sql.utf8.contains(0) else {
-            throw DatabaseError(.statement, "the statement has a zero byte, where SQLite would end it")
+            throw DatabaseError(.statement, "the statement contains a NUL byte")
         }
         var made: OpaquePointer?
         var end = start
@@ -159,7 +159,7 @@ final class DatabaseConnection {
         if let failure { return failure }
         // Without a connection, SQLite would say that memory is short.
         let text = handle == nil ? sqlite3_errstr(code) : sqlite3_errmsg(handle)
-        let message = text.map { String(cString: $0) } ?? "no text"
+        let message = text.map { String(cString: $0) } ?? "no error message"
         let offset = Int(sqlite3_error_offset(handle))
         var error = DatabaseError(
             .statement, message, statement: sql, offset: offset < 0 ? nil : start + offset, code: code)
@@ -173,13 +173,13 @@ final class DatabaseConnection {
         case SQLITE_CONSTRAINT: error.reason = .constraint
         case SQLITE_FULL:
             error.reason = .limit
-            error.message = "the database would be larger than \(limits.databaseBytesMax) bytes"
+            error.message = "the database would exceed the limit of \(limits.databaseBytesMax) bytes"
         case SQLITE_TOOBIG:
             error.reason = .limit
-            error.message = "a text, a blob or a row is larger than \(limits.valueBytesMax) bytes"
+            error.message = "a string, blob or row exceeds the limit of \(limits.valueBytesMax) bytes"
         case SQLITE_INTERRUPT:
             error.reason = .limit
-            error.message = "the statement was stopped after \(limits.statementTime ?? .zero)"
+            error.message = "the statement timed out after \(limits.statementTime ?? .zero)"
         case SQLITE_CORRUPT, SQLITE_NOTADB: error.reason = .damaged
         default: if Self.isFatal(code) { error.reason = .unavailable }
         }

@@ -14,11 +14,13 @@ enum StatementRules {
     static func refusal(of action: Int32, _ first: String?, _ second: String?) -> String? {
         switch action {
         case SQLITE_ATTACH, SQLITE_DETACH:
-            return "an actor has one database: ATTACH, DETACH and VACUUM are not available"
+            return "ATTACH, DETACH and VACUUM are not available: an actor has a single database"
         case SQLITE_TRANSACTION:
             return
-                "\(first ?? "BEGIN") is not available: the turn is the transaction, and SAVEPOINT can undo "
-                + "a part of it"
+                """
+                \(first ?? "BEGIN") is not available: each turn is a transaction; use SAVEPOINT for a \
+                partial rollback
+                """
         case SQLITE_FUNCTION where ["load_extension", "fts3_tokenizer"].contains(second?.lowercased()):
             return "\(second ?? "") is not available: an actor cannot load code into the node"
         case SQLITE_PRAGMA:
@@ -27,7 +29,10 @@ enum StatementRules {
             }
             return switch name {
             case "foreign_keys":
-                "foreign keys are always on; PRAGMA defer_foreign_keys = ON checks them when the turn ends"
+                """
+                foreign keys are always enforced; use PRAGMA defer_foreign_keys = ON to check them at the \
+                end of the turn
+                """
             case "user_version":
                 "PRAGMA user_version cannot be set: it counts the migrations that the database has had"
             default: "PRAGMA \(name) cannot be set: the node chooses how it keeps the database"

@@ -34,9 +34,9 @@ struct StatementRun {
             let isWhole = start == 0 && isBlank(after: end)
             defer { connection.putBack(statement, for: isWhole ? sql.text : nil) }
             count += 1
-            if isQuery, !isWhole { throw error(.statement, "a query is one statement") }
+            if isQuery, !isWhole { throw error(.statement, "a query must be a single statement") }
             if access == .read, !statement.isReadOnly {
-                throw error(.refused, "the database can only be read here")
+                throw error(.refused, "the database is read-only here")
             }
             guard statement.parameterCount <= parameters.count else { throw parameterError() }
             for (index, value) in parameters.prefix(statement.parameterCount).enumerated() {
@@ -87,13 +87,13 @@ struct StatementRun {
         rows += 1
         guard rows <= connection.limits.resultRowsMax else {
             throw error(
-                .limit, "the result has more than \(connection.limits.resultRowsMax) rows; LIMIT takes a part"
+                .limit, "the result has more than \(connection.limits.resultRowsMax) rows; add a LIMIT clause"
             )
         }
         guard bytes <= connection.limits.resultBytesMax else {
             throw error(
                 .limit,
-                "the result has more than \(connection.limits.resultBytesMax) bytes; LIMIT takes a part")
+                "the result has more than \(connection.limits.resultBytesMax) bytes; add a LIMIT clause")
         }
         return SQLRow(columns: columns, values: values)
     }
@@ -105,8 +105,10 @@ struct StatementRun {
     private func parameterError() -> DatabaseError {
         error(
             .statement,
-            "the statement does not take its \(sql.parameters.count) values; an interpolation inside of "
-                + "quotes is text, and a ? outside of them stands for a value")
+            """
+            the statement's placeholders do not match its \(sql.parameters.count) bound values; do not \
+            put quotes around an interpolation or use a bare ?
+            """)
     }
 
     private func error(_ reason: DatabaseError.Reason, _ message: String) -> DatabaseError {

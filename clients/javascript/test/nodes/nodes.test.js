@@ -30,7 +30,7 @@ test("an actor is made, called, asked, steered and destroyed", async () => {
   assert.equal(await order.create(), false)
   await until("the order waits", async () => (await order.get()).run.status === "waiting")
   const outcome = await order.pause({ by: "ada", reason: "wrong price" })
-  assert.deepEqual(outcome, { changed: true, detail: "the run stands still" })
+  assert.deepEqual(outcome, { changed: true, detail: "the run was paused" })
   assert.equal((await order.get()).run.steering[0].by, "ada")
   assert.equal((await order.resume()).changed, true)
 
