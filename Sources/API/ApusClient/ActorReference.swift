@@ -55,7 +55,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     }
 
     /// What the compiler finds for a name that the kind does not declare, to say so.
-    @available(*, unavailable, message: "the kind declares no action of this name that takes this input")
+    @available(*, unavailable, message: "the kind has no action with this name and input type")
     @_disfavoredOverload
     public subscript(dynamicMember name: String) -> UndeclaredAction { UndeclaredAction() }
 

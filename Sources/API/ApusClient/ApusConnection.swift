@@ -72,12 +72,12 @@ public final class ApusConnection: Sendable {
         for node in nodes {
             guard let address = NodeAddress(node) else {
                 throw ClientConfigurationError(
-                    description: "\"\(node)\" is no address; needed is http://HOST:PORT")
+                    description: "\"\(node)\" is not a valid node URL; expected http://HOST:PORT")
             }
             seeds.append(address)
         }
         guard !seeds.isEmpty else {
-            throw ClientConfigurationError(description: "at least one node is needed: http://HOST:PORT")
+            throw ClientConfigurationError(description: "specify at least one node URL (http://HOST:PORT)")
         }
         self.init(
             seeds: seeds, configuration: configuration, session: session, group: group, logger: logger)

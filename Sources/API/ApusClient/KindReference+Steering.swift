@@ -46,7 +46,7 @@ extension KindReference {
             let page = try JSONDecoder().decode(RunsDocument<ListedRun>.self, from: Data(document))
             guard older == nil || page.olderSeconds != nil else {
                 throw ActorError.badRequest(
-                    "the node is of an earlier release, and cannot pick runs by their age")
+                    "the node runs an older release that cannot filter runs by age; upgrade the node")
             }
             for actor in page.actors {
                 let address = try actor.address

@@ -24,7 +24,7 @@ public struct HTTPAnswer: Sendable {
     /// - Throws: `Unretryable` if it is none: the call has happened, and the same answer would come again.
     public func json<Value: Decodable>(_ type: Value.Type = Value.self) throws -> Value {
         do { return try PayloadCoding.decode(type, from: body) } catch {
-            throw Unretryable("the answer is no \(type): \(error)")
+            throw Unretryable("cannot decode the response as \(type): \(error)")
         }
     }
 }

@@ -30,7 +30,7 @@ public struct HTTPCall: Sendable {
         timeout: Duration? = HTTP.defaultTimeout
     ) throws {
         do { body = try PayloadCoding.encode(json) } catch {
-            throw Unretryable("the body of \(method) \(url) cannot be encoded: \(error)")
+            throw Unretryable("cannot encode the body of \(method) \(url): \(error)")
         }
         self.method = method
         self.url = url

@@ -21,9 +21,9 @@ public enum HTTPCallError: Error, Hashable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
-        case .unreachable(let reason): "no connection: \(reason)"
-        case .brokenOff(let reason): "the connection ended before the answer: \(reason)"
-        case .timedOut: "no answer in time"
+        case .unreachable(let reason): "cannot connect: \(reason)"
+        case .brokenOff(let reason): "the connection closed before the response arrived: \(reason)"
+        case .timedOut: "the request timed out"
         }
     }
 }

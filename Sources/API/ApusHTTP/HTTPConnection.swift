@@ -59,7 +59,7 @@ final class HTTPConnection: ChannelInboundHandler {
         case .body(let part):
             answer?.body.append(contentsOf: part.readableBytesView)
             if answer?.body.count ?? 0 > exchange.call.answerBytesMax {
-                fail(Unretryable("the answer is larger than \(exchange.call.answerBytesMax) bytes"))
+                fail(Unretryable("the response exceeds the limit of \(exchange.call.answerBytesMax) bytes"))
             }
         case .end:
             guard let answer else { return close() }
@@ -78,7 +78,7 @@ final class HTTPConnection: ChannelInboundHandler {
             exchange.connection = nil
             exchange.repeatElsewhere()
         }
-        fail(HTTPCallError.brokenOff("closed by the other side"))
+        fail(HTTPCallError.brokenOff("closed by the peer"))
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -88,7 +88,7 @@ final class HTTPConnection: ChannelInboundHandler {
                 failure.isOfHandshake
                     ? HTTPCallError.unreachable(failure.sentence) : .brokenOff(failure.sentence))
         case HTTPParserError.invalidHeaderToken:
-            fail(Unretryable("a header has characters that are not allowed"))
+            fail(Unretryable("a header contains invalid characters"))
         default: fail(HTTPCallError.brokenOff(HTTPCaller.reason(error)))
         }
     }

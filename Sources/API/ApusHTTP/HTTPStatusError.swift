@@ -22,7 +22,7 @@ public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
 
     public var description: String {
         let words = String(answer.text.prefix(500))
-        return "\(method) \(url) answered \(status)" + (words.isEmpty ? "" : ": \(words)")
+        return "\(method) \(url) returned \(status)" + (words.isEmpty ? "" : ": \(words)")
     }
 }
 

@@ -22,7 +22,9 @@ struct ServiceAddress: Hashable, Sendable {
     /// - Throws: `Unretryable`: a wrong address gets no better.
     init(_ url: String) throws(Unretryable) {
         let shown = url.prefix { $0 != "?" && $0 != "#" }
-        func wrong(_ reason: String) -> Unretryable { Unretryable("\"\(shown)\" is no address: \(reason)") }
+        func wrong(_ reason: String) -> Unretryable {
+            Unretryable("\"\(shown)\" is not a valid URL: \(reason)")
+        }
         let isSecure: Bool
         var rest: Substring
         if url.lowercased().hasPrefix("http://") {
@@ -30,12 +32,16 @@ struct ServiceAddress: Hashable, Sendable {
         } else if url.lowercased().hasPrefix("https://") {
             (isSecure, rest) = (true, url.dropFirst(8))
         } else {
-            throw wrong("it begins neither with http:// nor with https://")
+            throw wrong("it must start with http:// or https://")
         }
         let authority = rest.prefix { !"/?#".contains($0) }
         rest = rest.dropFirst(authority.count)
-        guard !authority.contains("@") else { throw wrong("a password belongs into a header") }
-        guard let (host, port) = Self.split(authority) else { throw wrong("it names no host and port") }
+        guard !authority.contains("@") else {
+            throw wrong("credentials must be sent in a header, not in the URL")
+        }
+        guard let (host, port) = Self.split(authority) else {
+            throw wrong("the host or port is missing or invalid")
+        }
         server = Server(host: host, port: port ?? (isSecure ? 443 : 80), isSecure: isSecure)
         let target = Self.encoded(rest.prefix { $0 != "#" })
         self.target = target.hasPrefix("/") ? target : "/" + target

@@ -31,7 +31,7 @@ final class TLSClientContext: @unchecked Sendable {
 
     init(authorities: String?) throws(HTTPCallError) {
         guard let handle = SSL_CTX_new(TLS_client_method()) else {
-            throw .unreachable("TLS cannot be prepared")
+            throw .unreachable("cannot initialize TLS")
         }
         self.handle = handle
         SSL_CTX_set_verify(handle, SSL_VERIFY_PEER, nil)
@@ -39,14 +39,14 @@ final class TLSClientContext: @unchecked Sendable {
             apus_no_older_tls12(handle) == 1
             && (authorities.map { SSL_CTX_load_verify_locations(handle, $0, nil) == 1 }
                 ?? (SSL_CTX_set_default_verify_paths(handle) == 1))
-        guard isReady else { throw .unreachable("the file of certificate authorities cannot be read") }
+        guard isReady else { throw .unreachable("cannot read the certificate authority file") }
     }
 
     deinit { SSL_CTX_free(handle) }
 
     func session(to host: String) throws(HTTPCallError) -> TLSSession {
         guard let session = TLSSession(handle, isDialler: true), apus_expect_host(session.handle, host) == 1
-        else { throw .unreachable("TLS cannot be prepared for \(host)") }
+        else { throw .unreachable("cannot initialize TLS for \(host)") }
         return session
     }
 }

@@ -31,7 +31,7 @@ public struct CrashingTrait: TestTrait, TestScoping {
         try await function()
         for records in 0..<Self.recordsMax {
             let plan = CrashPlan(records: records)
-            let when: Comment = "the nodes of the test crashed after \(records) records"
+            let when: Comment = "the test's nodes crashed after \(records) records"
             let naming = IssueHandlingTrait.compactMapIssues { issue in
                 var issue = issue
                 issue.comments.append(when)

@@ -25,7 +25,7 @@ struct Rest {
             if calm == 0 { try await Task.sleep(for: .microseconds(100)) } else { await Task.yield() }
         } while ContinuousClock.now < end
         let isAtStep = last.attempts != sleeping()
-        let work = isAtStep ? last.effect ?? "a step" : "messages that do not arrive"
+        let work = isAtStep ? last.effect ?? "a step" : "undelivered messages"
         throw NodeIsBusy(with: last.busiest ?? work, after: patience)
     }
 

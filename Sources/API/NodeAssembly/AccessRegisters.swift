@@ -44,7 +44,7 @@ final class AccessFile: AccessRegister {
             var book = known
             guard body(&book) else { throw .tooManyTokens }
             do throws(StoreError) { try DurableFile.replace(path, with: book.encoded()) } catch {
-                throw ActorError("unavailable", "the tokens cannot be written: \(error)", group: "node")
+                throw ActorError("unavailable", "cannot store the tokens: \(error)", group: "node")
             }
             known = book
         }
@@ -77,19 +77,29 @@ final class ClusterAccess: AccessRegister {
     private func propose(_ commands: [Command]) async throws(ActorError) {
         guard let control = place.withLock({ $0 })?.control, let map = await control.currentMap() else {
             throw ActorError(
-                "unavailable", "the node has no map of its cluster yet, and tokens are kept there",
+                "unavailable",
+                """
+                the node has not received the partition map, which stores the tokens; try again \
+                shortly
+                """,
                 group: "node")
         }
         guard map.constants.formats.hasAccess else {
             throw ActorError(
                 "no_tokens",
-                "this cluster was founded by a release whose map has no place for tokens: the operator's "
-                    + "token is the only one", group: "access")
+                """
+                this cluster was bootstrapped by a release that cannot store tokens; use the operator \
+                token
+                """, group: "access")
         }
         let outcomes: [Outcome]
         do { outcomes = try await control.propose(commands) } catch {
             throw ActorError(
-                "unavailable", "nobody knows whether that was done: no majority of the voters has answered",
+                "unavailable",
+                """
+                a majority of the voters did not respond, so the change may or may not have been \
+                applied; check `apus tokens list`
+                """,
                 group: "node")
         }
         for case .refused(let refusal) in outcomes {
@@ -101,6 +111,10 @@ final class ClusterAccess: AccessRegister {
 
 extension ActorError {
     fileprivate static let tooManyTokens = ActorError(
-        "full", "there are \(AccessBook.grantsMax) tokens already: revoke some, or let them expire",
+        "full",
+        """
+        the limit of \(AccessBook.grantsMax) tokens is reached; revoke some or wait for them to \
+        expire
+        """,
         group: "access")
 }

@@ -39,15 +39,19 @@ public struct ClusterConfiguration: Sendable {
     public var objection: String? {
         let address = advertisedMesh ?? mesh
         if address.isUnspecified {
-            return "other nodes cannot reach \(address.host): say with --advertise HOST:PORT where they find "
-                + "this node"
+            return """
+                other nodes cannot connect to \(address.host); set this node's address with \
+                --advertise HOST:PORT
+                """
         }
         guard mesh.port != 0, address.port != 0 else {
-            return "the mesh needs a port of its own, other nodes must know it: --mesh HOST:PORT"
+            return "the mesh needs a fixed port, not 0; set it with --mesh HOST:PORT"
         }
         guard advertisedClients?.isUnspecified != true else {
-            return "clients cannot reach \(advertisedClients?.host ?? ""): say with --advertise-clients "
-                + "HOST:PORT where they find this node"
+            return """
+                clients cannot connect to \(advertisedClients?.host ?? ""); set this node's address \
+                with --advertise-clients HOST:PORT
+                """
         }
         return nil
     }

@@ -70,7 +70,7 @@ final class NodeBackups: BackupSource {
         }
         guard isFree else {
             throw ActorError(
-                "busy", "another backup is being made; one that was given up is forgotten after two minutes",
+                "busy", "another backup is in progress; an abandoned backup expires after two minutes",
                 group: "backup")
         }
         _ = await host.holdMessages(for: Self.holdMax)
@@ -95,13 +95,14 @@ final class NodeBackups: BackupSource {
     private func mark() async throws(ActorError) -> Payload {
         let (held, number) = state.withLock { ($0.heldSince, $0.number) }
         guard let since = held else {
-            throw Self.refusal("hold the messages first")
+            throw Self.refusal("message delivery must be paused first")
         }
         let ends = await host.holdMessages(for: Self.holdMax - (.now - since))
         store.requestApply(Array(ends.keys))
         while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
             guard .now - since < Self.holdMax else {
-                throw Self.refusal("the tables do not catch up with the journal; try again when less is done")
+                throw Self.refusal(
+                    "the state store cannot catch up with the journal; try again under a lighter load")
             }
             try? await Task.sleep(for: .milliseconds(5))
         }
@@ -125,7 +126,7 @@ final class NodeBackups: BackupSource {
             }
             guard isWanted else {
                 Self.letGo(reader)
-                throw Self.refusal("it was given up")
+                throw Self.refusal("the backup was abandoned")
             }
         }
         return try Self.json(marks)
@@ -143,7 +144,7 @@ final class NodeBackups: BackupSource {
 
     private func read(_ partition: PartitionID, _ piece: Int) async throws(ActorError) -> Payload {
         guard let reader = state.withLock({ $0.readers[partition] }) else {
-            throw Self.refusal("partition \(partition.rawValue) is not kept here")
+            throw Self.refusal("this node has no replica of partition \(partition.rawValue)")
         }
         let result = await withCheckedContinuation { continuation in
             reader.read(piece) { continuation.resume(returning: $0) }
@@ -151,8 +152,10 @@ final class NodeBackups: BackupSource {
         do { return Payload(try result.get().bytes) } catch {
             throw Self.refusal(
                 error == .outgrown
-                    ? "so much was written meanwhile that the node could not keep the tables any longer; try "
-                        + "again, faster or when less is done" : "\(error)")
+                    ? """
+                    too much data was written during the copy; try again under a lighter load or \
+                    over a faster connection
+                    """ : "\(error)")
         }
     }
 
@@ -179,7 +182,7 @@ final class NodeBackups: BackupSource {
     }
 
     private static func refusal(_ sentence: String) -> ActorError {
-        ActorError("unavailable", "the backup cannot go on: \(sentence)", group: "node")
+        ActorError("unavailable", "the backup failed: \(sentence)", group: "node")
     }
 
     private static func json(_ document: some Encodable) throws(ActorError) -> Payload {

@@ -10,35 +10,37 @@ struct StoreFigures: Sendable {
     func all() -> [NodeFigure] {
         var figures = [
             NodeFigure(
-                "apus_commits_total", .counter, "Group commits of the journal; each is one sync of the disk.",
+                "apus_commits_total", .counter, "Journal group commits. Each commit syncs the disk once.",
                 Double(store.commitCount)),
             NodeFigure(
-                "apus_commit_seconds_total", .counter, "Time that these commits have taken.",
+                "apus_commit_seconds_total", .counter, "Total time spent in journal commits.",
                 store.commitSeconds),
             NodeFigure(
-                "apus_journal_bytes", .gauge, "The journal with its write-ahead log.",
+                "apus_journal_bytes", .gauge, "Size of the journal, including its write-ahead log.",
                 Double(Self.databaseSize(directory + "/lanes/0/journal.db"))),
         ]
         let tables = ((try? FileManager.default.contentsOfDirectory(atPath: directory + "/parts")) ?? [])
             .reduce(0) { $0 + Self.databaseSize("\(directory)/parts/\($1)/state.db") }
         figures.append(
-            NodeFigure("apus_tables_bytes", .gauge, "The tables of all partitions.", Double(tables)))
+            NodeFigure(
+                "apus_tables_bytes", .gauge, "Size of the state store, for all partitions.", Double(tables)))
         var disk = statvfs()
         if statvfs(directory, &disk) == 0 {
             let block = Double(disk.f_frsize)
             figures += [
                 NodeFigure(
-                    "apus_disk_free_bytes", .gauge, "Free space of the data directory's disk.",
+                    "apus_disk_free_bytes", .gauge, "Free space on the data directory's disk.",
                     Double(disk.f_bavail) * block),
                 NodeFigure(
-                    "apus_disk_size_bytes", .gauge, "All space of that disk.", Double(disk.f_blocks) * block),
+                    "apus_disk_size_bytes", .gauge, "Total size of the data directory's disk.",
+                    Double(disk.f_blocks) * block),
             ]
         }
         if let time = BackupTimeFile(directory: directory).time {
             figures.append(
                 NodeFigure(
                     "apus_backup_last_success_timestamp_seconds", .gauge,
-                    "When a backup of this node was whole last.", time))
+                    "Time of this node's last successful backup, as a Unix timestamp.", time))
         }
         return figures
     }

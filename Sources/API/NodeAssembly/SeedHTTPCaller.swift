@@ -20,6 +20,6 @@ public struct SeedHTTPCaller: SeedCaller {
 
     private struct NoAddress: Error, CustomStringConvertible {
         var text: String
-        var description: String { "\"\(text)\" is not HOST:PORT" }
+        var description: String { "\"\(text)\" is not a valid address; expected HOST:PORT" }
     }
 }

@@ -23,16 +23,17 @@ public enum WireError: Error, Hashable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
-        case .truncated: "the bytes end inside a value"
-        case .tooLong(let what, let count, let limit): "\(what) is \(count) long, the limit is \(limit)"
-        case .tooLarge(let what, let value, let limit): "\(what) is \(value), the limit is \(limit)"
+        case .truncated: "the data ends in the middle of a value"
+        case .tooLong(let what, let count, let limit):
+            "\(what) has length \(count), but the limit is \(limit)"
+        case .tooLarge(let what, let value, let limit): "\(what) is \(value), but the limit is \(limit)"
         case .integerOverflow: "an integer has more than 64 bits"
-        case .notUTF8: "text is not UTF-8"
-        case .unknown(let what, let value): "\(what) \(value) is unknown"
+        case .notUTF8: "a string is not valid UTF-8"
+        case .unknown(let what, let value): "unknown \(what) \(value)"
         case .version(let what, let found, let newest):
-            "\(what) has version \(found), this program reads up to \(newest)"
-        case .checksum(let what): "the checksum of \(what) does not fit: the bytes are damaged"
-        case .trailing(let count): "\(count) bytes are left over"
+            "\(what) has version \(found), but this program supports versions up to \(newest)"
+        case .checksum(let what): "the checksum of \(what) does not match: the data is damaged"
+        case .trailing(let count): "\(count) unexpected trailing bytes"
         case .invalid(let reason): reason
         }
     }

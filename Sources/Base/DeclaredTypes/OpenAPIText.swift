@@ -38,7 +38,7 @@ package enum OpenAPIText {
     private static let key: JSON = [
         [
             "name": "key", "in": "path", "required": true, "schema": ["type": "string"],
-            "description": "the parts of the actor's key, each escaped, with / between them",
+            "description": "The parts of the actor's key, percent-encoded and separated by /",
         ]
     ]
 
@@ -47,13 +47,14 @@ package enum OpenAPIText {
             ("kind", ["const": .string(kind.name)]), ("key", ["type": "array", "items": ["type": "string"]]),
             ("state", schema(kind.state)),
         ])
-        var make = operation("Make the actor if it is absent", of: kind, answer: actor)
-        make["responses", "201"] = answer("the actor was made now", actor)
+        var make = operation("Create the actor if it does not exist", of: kind, answer: actor)
+        make["responses", "201"] = answer("The actor was created", actor)
         if let input = kind.input { make["requestBody"] = content(schema(input)) }
         return [
-            "parameters": key, "get": operation("What is known of the actor", of: kind, answer: actor),
+            "parameters": key, "get": operation("Describe the actor", of: kind, answer: actor),
             "put": make,
-            "delete": operation("End the actor and delete its data", of: kind, answer: ["type": "object"]),
+            "delete": operation(
+                "Destroy the actor and delete its data", of: kind, answer: ["type": "object"]),
         ]
     }
 
@@ -73,15 +74,15 @@ package enum OpenAPIText {
             ], required: ["body"])
         let answer = object(
             [("status", ["type": "string"]), ("response", queue.output.map(schema) ?? [:])], required: [])
-        var send = operation("Put a message into \(queue.name)", of: kind, answer: answer)
+        var send = operation("Send a message to \(queue.name)", of: kind, answer: answer)
         send["requestBody"] = content(body, isRequired: true)
         return ["parameters": key, "post": send]
     }
 
     private static func follow(_ event: DeclaredKind.Event, of kind: DeclaredKind) -> JSON {
-        var follow = operation("Follow \(event.name)", of: kind, answer: [:])
+        var follow = operation("Subscribe to \(event.name)", of: kind, answer: [:])
         follow["responses", "200"] = [
-            "description": "an event in each message, as long as the connection lasts",
+            "description": "A stream of server-sent events",
             "content": ["text/event-stream": ["schema": schema(event.payload)]],
         ]
         return ["parameters": key, "get": follow]
@@ -92,7 +93,8 @@ package enum OpenAPIText {
             "summary": .string(summary), "tags": [.string(kind.name)],
             "responses": [
                 "200": Self.answer("done", answer),
-                "default": Self.answer("refused, or failed", ["$ref": "#/components/schemas/Error"]),
+                "default": Self.answer(
+                    "The request was rejected or failed", ["$ref": "#/components/schemas/Error"]),
             ],
         ]
     }

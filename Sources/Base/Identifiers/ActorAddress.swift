@@ -9,11 +9,12 @@ public enum AddressError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .kindEmpty: "the actor kind is empty"
-        case .kindTooLong(let bytes): "the actor kind has \(bytes) bytes, the limit is \(ActorKind.bytesMax)"
-        case .kindCharacter(let name): "the actor kind \"\(name)\" may hold only letters, digits, - and _"
-        case .keyPartCount(let count): "the key has \(count) parts, allowed are 1 to \(ActorKey.partsMax)"
+        case .kindTooLong(let bytes):
+            "the actor kind is \(bytes) bytes long, but the limit is \(ActorKind.bytesMax)"
+        case .kindCharacter(let name): "the actor kind \"\(name)\" can contain only letters, digits, - and _"
+        case .keyPartCount(let count): "the key has \(count) parts, but must have 1 to \(ActorKey.partsMax)"
         case .keyPartTooLong(let index, let bytes):
-            "part \(index) of the key has \(bytes) bytes, the limit is \(ActorKey.partBytesMax)"
+            "part \(index) of the key is \(bytes) bytes long, but the limit is \(ActorKey.partBytesMax)"
         }
     }
 }

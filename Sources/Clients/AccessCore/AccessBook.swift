@@ -72,7 +72,7 @@ extension AccessBook {
     }
 
     public static func decode(_ bytes: [UInt8]) throws(WireError) -> AccessBook {
-        let (what, crcBytes) = ("the file of access tokens", 4)
+        let (what, crcBytes) = ("the access token file", 4)
         guard let version = bytes.first, bytes.count > crcBytes else { throw .truncated }
         guard version == formatVersion else {
             throw .version(what: what, found: UInt64(version), newest: UInt64(formatVersion))

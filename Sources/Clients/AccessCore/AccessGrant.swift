@@ -66,7 +66,7 @@ extension AccessGrant {
         for _ in 0..<(try reader.count("kinds", limit: Self.limitsMax)) { kinds.append(try reader.string()) }
         keys = []
         for _ in 0..<(try reader.count("keys", limit: Self.limitsMax)) {
-            guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("a pattern of keys") }
+            guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("invalid key pattern") }
             keys.append(pattern)
         }
         createdAt = Timestamp(rawValue: try reader.varint())
@@ -74,9 +74,9 @@ extension AccessGrant {
             Timestamp(rawValue: try reader.varint())
         }
         rate = try reader.optional { reader throws(WireError) in
-            try reader.count("requests a second", limit: Self.rateMax)
+            try reader.count("requests per second", limit: Self.rateMax)
         }
-        guard isValid else { throw .invalid("a token's grant is past a limit") }
+        guard isValid else { throw .invalid("a token's permissions exceed a limit") }
     }
 
     public func encode(into writer: inout ByteWriter) {

@@ -293,6 +293,6 @@ public struct CannotListen: Error, CustomStringConvertible {
     }
 
     public var description: String {
-        "nothing can listen on \(host):\(port): \(reason); free the address or listen on another one"
+        "cannot listen on \(host):\(port): \(reason); free the address or choose another one"
     }
 }

@@ -33,8 +33,10 @@ extension HTTPConnectionHandler {
         case .success(.connect):
             let error = ActorError(
                 "upgrade_required",
-                "this path takes WebSocket version 13 with the subprotocol "
-                    + "\(ClientWire.subprotocol) or \(ClientWire.subprotocolCBOR)", group: "request")
+                """
+                this path requires WebSocket version 13 with the subprotocol \(ClientWire.subprotocol) or \
+                \(ClientWire.subprotocolCBOR)
+                """, group: "request")
             answer(HTTPAnswer(error))
         case .success(.page(let path)):
             let page = gateway.configuration.servesInspector ? InspectorPage.all[path] : nil

@@ -442,10 +442,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private static func refusal(of failure: HTTPParserError) -> ActorError {
         switch failure {
         case .headerOverflow:
-            ActorError("head_too_large", "the request's head is too large", group: "request")
+            ActorError("head_too_large", "the request headers are too large", group: "request")
         case .invalidVersion:
-            ActorError("version_not_supported", "only HTTP/1.0 and HTTP/1.1 are served", group: "request")
-        default: .badRequest("this is not HTTP/1.1")
+            ActorError("version_not_supported", "only HTTP/1.0 and HTTP/1.1 are supported", group: "request")
+        default: .badRequest("the request is not valid HTTP/1.1")
         }
     }
 }

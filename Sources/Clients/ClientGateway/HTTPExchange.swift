@@ -113,7 +113,7 @@ final class HTTPExchange {
     /// The body as people send it: in any of Unicode's encodings, but not as the parts of a form.
     private func text() throws(ActorError) -> [UInt8] {
         guard !isMultipart else {
-            throw .badRequest("the body is a form (as curl -F sends it); needed is JSON, as with curl --json")
+            throw .badRequest("the body is multipart form data (curl -F); send JSON instead (curl --json)")
         }
         let text = TypedText.utf8(Array(body.readableBytesView))
         // UTF-8 may be longer than what came.
@@ -137,7 +137,7 @@ final class HTTPExchange {
         get throws(ActorError) {
             guard let idempotencyKey else { return nil }
             guard 1...255 ~= idempotencyKey.utf8.count else {
-                throw .validation("the key must have 1 to 255 bytes", field: "Idempotency-Key")
+                throw .validation("the idempotency key must be 1 to 255 bytes long", field: "Idempotency-Key")
             }
             return .key(idempotencyKey)
         }
@@ -146,7 +146,7 @@ final class HTTPExchange {
     /// The command of that name, with what the body says.
     func steering(_ name: String) throws(ActorError) -> Steering {
         guard let steering = try Steering(name: name, document: try payload(field: "body") ?? .null) else {
-            throw .badRequest("there is no command \(name)")
+            throw .badRequest("unknown command \(name)")
         }
         return steering
     }
@@ -157,7 +157,7 @@ final class HTTPExchange {
         var timeLeftMillis: UInt64?
         if let timeLeft {
             guard let millis = UInt64(timeLeft) else {
-                throw .validation("must be a whole number of milliseconds", field: "X-Time-Left-Ms")
+                throw .validation("must be an integer number of milliseconds", field: "X-Time-Left-Ms")
             }
             timeLeftMillis = millis
         }
@@ -211,11 +211,11 @@ final class HTTPExchange {
             members = try JSONSlice.members(of: bytes.span)
         } catch {
             let why = TypedText.explain(error, in: bytes)
-            throw .validation("the request's body is \(why)", field: "body")
+            throw .validation("the request body is \(why)", field: "body")
         }
         try MessageMembers.check(members.keys)
         guard let message = members["body"] else {
-            throw .validation("the request's JSON has no member \"body\"", field: "body")
+            throw .validation("the request's JSON object has no member \"body\"", field: "body")
         }
         let payload = message.payload(in: bytes.span)
         var waits = false
@@ -228,7 +228,7 @@ final class HTTPExchange {
         func number(_ name: String) throws(ActorError) -> UInt64? {
             guard let slice = members[name], !slice.isNull(in: bytes.span) else { return nil }
             guard let value = slice.integer(in: bytes.span) else {
-                throw .validation("\(name) must be a whole number", field: name)
+                throw .validation("\(name) must be an integer", field: name)
             }
             return value
         }
@@ -237,7 +237,7 @@ final class HTTPExchange {
         options.priority = UInt8(clamping: try number("priority") ?? 0)
         if let slice = members["dedupKey"], !slice.isNull(in: bytes.span) {
             guard let key = slice.string(in: bytes.span) else {
-                throw .validation("dedupKey must be a text", field: "dedupKey")
+                throw .validation("dedupKey must be a string", field: "dedupKey")
             }
             options.deduplicationKey = key
         }
@@ -366,5 +366,6 @@ struct HTTPAnswer {
 extension ActorError {
     fileprivate static let foreignOrigin = ActorError(
         "foreign_origin",
-        "pages of this origin may not call the node; --allow-origin lets them in", group: "request")
+        "requests from this origin are not allowed; start the node with --allow-origin to allow them",
+        group: "request")
 }

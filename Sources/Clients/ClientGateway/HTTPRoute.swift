@@ -83,7 +83,8 @@ package enum HTTPRoute: Hashable {
             let limit =
                 parts.count > 1 ? parts[1].split(separator: "&").first { $0.hasPrefix("limit=") } : nil
             guard let number = limit.map({ Int($0.dropFirst(6)) }) ?? 100, 1...Self.listMax ~= number else {
-                throw Refusal(error: .validation("limit must be 1 to \(Self.listMax)", field: "limit"))
+                throw Refusal(
+                    error: .validation("limit must be between 1 and \(Self.listMax)", field: "limit"))
             }
             self = try Self.readOnly(.audit(limit: number), method)
         case ("cluster", 2) where segments[1] == "map":
@@ -111,14 +112,14 @@ package enum HTTPRoute: Hashable {
     }
 
     static let nothing = Refusal(
-        error: ActorError("not_found", "there is nothing at this path", group: "request"))
+        error: ActorError("not_found", "no route matches this path", group: "request"))
 
     /// `after=`, a version of the map.
     private static func map(query: Substring) throws(Refusal) -> ClusterOperation {
         var after: UInt64?
         for pair in query.split(separator: "&") where pair.hasPrefix("after=") {
             guard let version = UInt64(pair.dropFirst(6)) else {
-                throw Refusal(error: .validation("after must be a whole number", field: "after"))
+                throw Refusal(error: .validation("after must be an integer", field: "after"))
             }
             after = version
         }
@@ -187,7 +188,7 @@ package enum HTTPRoute: Hashable {
     private static func notAllowed(_ method: String, _ allow: [String]) -> Refusal {
         Refusal(
             error: ActorError(
-                "method_not_allowed", "this path does not take \(method.prefix(20))",
+                "method_not_allowed", "this path does not support \(method.prefix(20))",
                 group: "request",
                 metadata: ["allow": allow.joined(separator: ", ")]),
             allow: allow)
@@ -301,17 +302,19 @@ package enum HTTPRoute: Hashable {
                 }
             case "older":
                 guard let seconds = ActorFilter.seconds(ofAge: value) else {
-                    throw Refusal(error: .validation("not an age such as 90s, 15m, 1h or 2d", field: "older"))
+                    throw Refusal(
+                        error: .validation("expected a duration such as 90s, 15m, 1h or 2d", field: "older"))
                 }
                 filter.olderSeconds = seconds
             case "after" where !value.isEmpty:
                 guard let address = ActorAddress(path: value) else {
-                    throw Refusal(error: .validation("not an address: kind/key", field: "after"))
+                    throw Refusal(error: .validation("expected an actor address: kind/key", field: "after"))
                 }
                 after = address
             case "limit":
                 guard let number = Int(value), 1...listMax ~= number else {
-                    throw Refusal(error: .validation("limit must be 1 to \(listMax)", field: "limit"))
+                    throw Refusal(
+                        error: .validation("limit must be between 1 and \(listMax)", field: "limit"))
                 }
                 limit = number
             default: continue
@@ -327,16 +330,16 @@ package enum HTTPRoute: Hashable {
         else { throw notAllowed("POST", ["GET", "HEAD"]) }
         guard Steering.names.contains(command) else {
             let known = Steering.names.joined(separator: ", ")
-            throw Refusal(error: .validation("the commands are: \(known)", field: "command"))
+            throw Refusal(error: .validation("unknown command; expected one of: \(known)", field: "command"))
         }
         // A misspelt filter must not let the command reach more actors.
         let known = ["command", "kind", "status", "older", "after", "limit", "access_token"]
         for name in pairs.map({ String($0.prefix { $0 != "=" }) }) where !known.contains(name) {
-            throw Refusal(error: .badRequest("a command for many has no parameter \"\(name.prefix(40))\""))
+            throw Refusal(error: .badRequest("unknown parameter \"\(name.prefix(40))\" for a bulk command"))
         }
         guard case .list(let kind, let after, let limit, let filter) = try listing(query: query),
             kind != nil || !filter.statuses.isEmpty
-        else { throw Refusal(error: .badRequest("name the actors by kind= or status=")) }
+        else { throw Refusal(error: .badRequest("select the actors with kind= or status=")) }
         return .steerMany(command, kind: kind, after: after, limit: limit, filter)
     }
 

@@ -17,7 +17,7 @@ enum MessageMembers {
         for name in names.sorted() where !known.contains(name) {
             guard let near = meant[name] ?? Spelling.nearest(to: name, among: known), !names.contains(near)
             else { continue }
-            throw .validation("there is no member \"\(name)\"; meant is perhaps \"\(near)\"", field: name)
+            throw .validation("unknown member \"\(name)\"; did you mean \"\(near)\"?", field: name)
         }
     }
 }

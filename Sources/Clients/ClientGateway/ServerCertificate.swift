@@ -49,10 +49,10 @@ public final class ServerCertificate: Sendable {
         do throws(UnusableCertificate) {
             let context = try ServerContext(chain: chain, key: key)
             live.withLock { $0 = Live(context: context, stamps: stamps) }
-            logger.notice("new connections are secured by the new certificate in \(chain)")
+            logger.notice("loaded a new certificate from \(chain) for new connections")
         } catch {
             live.withLock { $0.stamps = stamps }
-            logger.warning("\(error); the certificate from before stays in service")
+            logger.warning("\(error); continuing with the previous certificate")
         }
     }
 }
@@ -82,21 +82,21 @@ private final class ServerContext: @unchecked Sendable {
     init(chain: String, key: String) throws(UnusableCertificate) {
         ERR_clear_error()
         guard let handle = SSL_CTX_new(TLS_server_method()), apus_no_older_tls12(handle) == 1 else {
-            throw UnusableCertificate(description: "TLS cannot be prepared")
+            throw UnusableCertificate(description: "cannot initialize TLS")
         }
         self.handle = handle
         apus_release_buffers(handle)
         // A password would be asked for at a terminal that nobody looks at.
         SSL_CTX_set_default_passwd_cb(handle) { _, _, _, _ in 0 }
         guard SSL_CTX_use_certificate_chain_file(handle, chain) == 1 else {
-            throw UnusableCertificate(description: "\(chain) has no certificate in PEM: \(TLSFault.reason)")
+            throw UnusableCertificate(description: "\(chain) contains no PEM certificate: \(TLSFault.reason)")
         }
         // The first call compares keys of one type only.
         guard SSL_CTX_use_PrivateKey_file(handle, key, SSL_FILETYPE_PEM) == 1,
             SSL_CTX_check_private_key(handle) == 1
         else {
             throw UnusableCertificate(
-                description: "\(key) has no private key that fits \(chain), in PEM and without a password: "
+                description: "\(key) contains no unencrypted PEM private key that matches \(chain): "
                     + TLSFault.reason)
         }
     }

@@ -302,7 +302,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         cbor.reserveCapacity(scratch.count)
         // A readable frame is JSON.
         do throws(JSONError) { try CBORWriter.append(json: scratch.span, to: &cbor) } catch {
-            return close(CloseReason(code: 1011, text: "a reply cannot be told in CBOR: \(error)"))
+            return close(CloseReason(code: 1011, text: "cannot encode a response as CBOR: \(error)"))
         }
         append(opcode: 2, cbor)
     }
@@ -403,7 +403,8 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         switch error {
         case NIOWebSocketError.invalidFrameLength:
             close(.tooLarge(limit: gateway.configuration.session.messageBytesMax))
-        case is NIOWebSocketError: close(.violation("a control frame must be short and whole"))
+        case is NIOWebSocketError:
+            close(.violation("a control frame must be at most 125 bytes and not fragmented"))
         case is IOError, is ChannelError:
             phase = .closed
             context.close(promise: nil)

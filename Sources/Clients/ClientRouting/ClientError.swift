@@ -20,12 +20,12 @@ public enum ClientError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .actor(let error): "\(error.group).\(error.code): \(error.message)"
-        case .timedOut: "no reply within the time given; the request may have been executed"
+        case .timedOut: "the request timed out; it may have been executed"
         case .cancelled: "the task was cancelled; the request may have been executed"
         case .closed: "the client is closed"
-        case .tooManyRequests(let limit): "\(limit) requests wait for their replies already"
-        case .slowConsumer(let limit): "\(limit) events wait to be read already"
-        case .unexpectedReply: "the node's reply does not fit the request"
+        case .tooManyRequests(let limit): "too many requests in flight (limit: \(limit))"
+        case .slowConsumer(let limit): "too many unread events (limit: \(limit))"
+        case .unexpectedReply: "the node's response does not match the request"
         }
     }
 }

@@ -143,7 +143,10 @@ extension ActorError {
     static func outcomeUnknown(after losses: Int) -> ActorError {
         ActorError(
             "outcome_unknown",
-            "the connection was lost \(losses) times before an answer came; the request may be executed",
+            """
+            the connection was lost \(losses) times before a response arrived; the request may have been \
+            executed
+            """,
             group: "request")
     }
 }

@@ -114,7 +114,7 @@ extension RoutingCore {
 
     private mutating func isForeign(_ id: LinkID, _ now: Duration, _ effects: inout [Effect]) {
         guard let link = links[id] else { return }
-        effects.append(.note("\(link.address) belongs to another cluster and is left alone"))
+        effects.append(.note("ignoring \(link.address): it belongs to another cluster"))
         drop(id, retryAt: now + settings.backoff.maximum, now, &effects)
     }
 

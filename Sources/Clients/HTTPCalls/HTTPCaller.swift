@@ -27,9 +27,9 @@ package enum HTTPFailure: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .unreachable(let reason): "no connection: \(reason)"
-        case .brokenOff(let reason): "the connection ended before the answer: \(reason)"
-        case .timedOut: "no answer in time"
+        case .unreachable(let reason): "cannot connect: \(reason)"
+        case .brokenOff(let reason): "the connection closed before the response arrived: \(reason)"
+        case .timedOut: "the request timed out"
         }
     }
 }
@@ -121,14 +121,14 @@ package struct HTTPCaller: Sendable {
     package static func reason(_ error: any Error) -> String {
         let error = (error as? NIOConnectionError)?.connectionErrors.first?.error ?? error
         switch (error as? IOError)?.errnoCode {
-        case ECONNREFUSED: return "nothing listens there"
-        case ECONNRESET, EPIPE: return "closed by the other side"
-        case EHOSTUNREACH, ENETUNREACH: return "there is no way to that host"
+        case ECONNREFUSED: return "connection refused"
+        case ECONNRESET, EPIPE: return "closed by the peer"
+        case EHOSTUNREACH, ENETUNREACH: return "no route to host"
         default: break
         }
-        if let error = error as? ChannelError, case .connectTimeout = error { return "no answer in time" }
+        if let error = error as? ChannelError, case .connectTimeout = error { return "the request timed out" }
         if let error = error as? NIOConnectionError, error.dnsAError != nil || error.dnsAAAAError != nil {
-            return "the host \(error.host) is not known"
+            return "cannot resolve host \(error.host)"
         }
         return "\(error)"
     }
@@ -154,7 +154,7 @@ private final class ReplyHandler: ChannelInboundHandler {
         case .body(let part):
             reply.body.append(contentsOf: part.readableBytesView)
             if reply.body.count > bodyBytesMax {
-                finish(.failure(HTTPFailure.brokenOff("the answer is too large")))
+                finish(.failure(HTTPFailure.brokenOff("the response is too large")))
                 context.close(promise: nil)
             }
         case .end: if reply.status >= 200 { finish(.success(reply)) }
@@ -162,7 +162,7 @@ private final class ReplyHandler: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        finish(.failure(HTTPFailure.brokenOff("closed by the other side")))
+        finish(.failure(HTTPFailure.brokenOff("closed by the peer")))
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

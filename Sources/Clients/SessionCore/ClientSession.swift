@@ -53,23 +53,23 @@ public struct ClientSession: Sendable {
             guard case .hello(let version, let session, _) = frame else {
                 return .close(.violation("the first frame must be hello"))
             }
-            guard version >= 1 else { return .close(.violation("version 0 does not exist")) }
+            guard version >= 1 else { return .close(.violation("protocol version 0 is not valid")) }
             self.session = session
             // The older of the two versions is spoken; a client that cannot speak it leaves.
             return .send(.welcome(version: min(version, ClientWire.version), node: node))
         }
         switch frame {
-        case .hello: return .close(.violation("hello came twice"))
+        case .hello: return .close(.violation("duplicate hello"))
         case .request(let id, let request):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
             guard !mapQuestions.contains(id), inFlight.updateValue(nil, forKey: id) == nil else {
-                return .close(.violation("the id \(id) is under way already"))
+                return .close(.violation("request id \(id) is already in use"))
             }
             return .submit(id: id, request.actorRequest(session: session))
         case .subscribe(let id, let address, let event, let position):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
             guard !subscriptions.contains(id) else {
-                return .close(.violation("the id \(id) is a subscription already"))
+                return .close(.violation("id \(id) is already used by a subscription"))
             }
             guard subscriptions.count < limits.subscriptionsMax else {
                 return .send(.error(id: id, .tooManySubscriptions(limit: limits.subscriptionsMax)))
@@ -84,7 +84,7 @@ public struct ClientSession: Sendable {
         case .map(let id, let after, let waitMillis):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
             guard inFlight[id] == nil, !mapQuestions.contains(id) else {
-                return .close(.violation("the id \(id) is under way already"))
+                return .close(.violation("request id \(id) is already in use"))
             }
             guard mapQuestions.count < limits.mapQuestionsMax else {
                 return .send(.error(id: id, .overloaded))
@@ -152,7 +152,8 @@ extension ActorError {
     /// A connection asked for more subscriptions than one connection may have.
     public static func tooManySubscriptions(limit: Int) -> ActorError {
         ActorError(
-            "too_many_subscriptions", "a connection may have \(limit) subscriptions", group: "session",
+            "too_many_subscriptions", "a connection can have at most \(limit) subscriptions",
+            group: "session",
             metadata: ["limit": String(limit)])
     }
 }

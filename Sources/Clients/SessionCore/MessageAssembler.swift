@@ -49,16 +49,21 @@ public struct MessageAssembler: Sendable {
 
     public mutating func received(_ frame: Frame) -> Decision {
         guard frame.isMasked == expectsMask else {
-            return .close(.violation(expectsMask ? "a client's frames must be masked" : "a masked frame"))
+            return .close(
+                .violation(
+                    expectsMask ? "a client's frames must be masked" : "a server's frames must not be masked")
+            )
         }
         guard !frame.hasReservedBits else { return .close(.violation("a reserved bit is set")) }
         if frame.opcode >= 8, !frame.isFinal || frame.byteCount > 125 {
-            return .close(.violation("a control frame must be short and whole"))
+            return .close(.violation("a control frame must be at most 125 bytes and not fragmented"))
         }
         switch frame.opcode {
         case 0: return continuation(frame)
         case dataOpcode:
-            guard joinedBytes == nil else { return .close(.violation("a message inside another one")) }
+            guard joinedBytes == nil else {
+                return .close(.violation("a new message started inside a fragmented message"))
+            }
             guard frame.byteCount <= bytesMax else { return .close(.tooLarge(limit: bytesMax)) }
             guard !frame.isFinal else { return .message }
             joinedBytes = frame.byteCount
@@ -73,7 +78,9 @@ public struct MessageAssembler: Sendable {
     }
 
     private mutating func continuation(_ frame: Frame) -> Decision {
-        guard let joined = joinedBytes else { return .close(.violation("a continuation of nothing")) }
+        guard let joined = joinedBytes else {
+            return .close(.violation("a continuation frame arrived without a first frame"))
+        }
         guard frame.byteCount <= bytesMax - joined else { return .close(.tooLarge(limit: bytesMax)) }
         joinedBytes = frame.isFinal ? nil : joined + frame.byteCount
         return frame.isFinal ? .lastFragment : .fragment

@@ -35,19 +35,20 @@ public struct CloseReason: Hashable, Sendable, CustomStringConvertible {
 
     public static let normal = CloseReason(code: 1000, text: "")
     public static let stopping = CloseReason(code: 1001, text: "the node is shutting down")
-    public static let handshakeTimedOut = CloseReason(code: 1002, text: "no request within the deadline")
+    public static let handshakeTimedOut = CloseReason(code: 1002, text: "timed out waiting for a request")
     public static let tokenIsOver = CloseReason(
         code: 1008, text: "the token has expired or was revoked")
-    public static let helloTimedOut = CloseReason(code: 1002, text: "no hello within the deadline")
-    public static let halfMessage = CloseReason(code: 1002, text: "a message was begun and not finished")
+    public static let helloTimedOut = CloseReason(code: 1002, text: "timed out waiting for hello")
+    public static let halfMessage = CloseReason(
+        code: 1002, text: "timed out waiting for the rest of a message")
     public static let idle = CloseReason(code: 1001, text: "the connection was idle")
-    public static let noPong = CloseReason(code: 1001, text: "the peer did not answer a ping")
-    public static let binary = CloseReason(code: 1003, text: "messages of this subprotocol are text")
-    public static let text = CloseReason(code: 1003, text: "messages of this subprotocol are binary")
+    public static let noPong = CloseReason(code: 1001, text: "the peer did not respond to a ping")
+    public static let binary = CloseReason(code: 1003, text: "this subprotocol requires text messages")
+    public static let text = CloseReason(code: 1003, text: "this subprotocol requires binary messages")
     public static let slowReader = CloseReason(code: 1008, text: "the client reads its events too slowly")
-    public static let notReading = CloseReason(code: 1008, text: "the client does not read its replies")
+    public static let notReading = CloseReason(code: 1008, text: "the client is not reading its responses")
     public static func tooLarge(limit: Int) -> CloseReason {
-        CloseReason(code: 1009, text: "a message is larger than \(limit) bytes")
+        CloseReason(code: 1009, text: "a message exceeds the limit of \(limit) bytes")
     }
     public static func violation(_ text: String) -> CloseReason { CloseReason(code: 1002, text: text) }
 }

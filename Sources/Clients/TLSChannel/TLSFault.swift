@@ -7,7 +7,7 @@ package enum TLSFault {
         guard verification != Int(X509_V_OK) else { return "TLS failed: \(reason)" }
         defer { ERR_clear_error() }
         let reason = X509_verify_cert_error_string(verification).map { String(cString: $0) }
-        return "the server's certificate is not acceptable: \(reason ?? "error \(verification)")"
+        return "the server's certificate failed verification: \(reason ?? "error \(verification)")"
     }
 
     /// The first error in the thread's queue, which is empty then.

@@ -83,7 +83,7 @@ package final class TLSHandler: ChannelDuplexHandler {
                 // A renewed key is answered, but not for somebody who asks for one after the other and reads
                 // nothing.
                 guard session.output.isEmpty || context.channel.isWritable else {
-                    return fail(context, "the other side reads nothing", isOfHandshake: false)
+                    return fail(context, "the peer is not reading", isOfHandshake: false)
                 }
                 send(context, nil)
                 return context.flush()
@@ -112,7 +112,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         // Without the other side's word that this is the end, an answer may have been cut short by somebody
         // else.
         if !isOver {
-            fail(context, "closed by the other side", isOfHandshake: !session.isEstablished)
+            fail(context, "closed by the peer", isOfHandshake: !session.isEstablished)
         }
         for (_, promise) in early { promise?.fail(ChannelError.ioOnClosedChannel) }
         early = []
@@ -160,7 +160,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         {
             guard record.withUnsafeReadableBytes({ session.write($0) }) else {
                 promise?.fail(ChannelError.ioOnClosedChannel)
-                return fail(context, "TLS failed to encrypt", isOfHandshake: false)
+                return fail(context, "TLS encryption failed", isOfHandshake: false)
             }
             if rest.readableBytes > 0 { send(context, nil) }
         }

@@ -22,10 +22,10 @@ package enum DurableFile<Failure: FileFailure> {
             if syncName { try syncDirectory(parent(of: path)) }
             return
         }
-        guard errno == EEXIST else { throw failure("making the directory", path) }
+        guard errno == EEXIST else { throw failure("creating the directory", path) }
         var status = stat()
         guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-            throw .io(operation: "making the directory", path: path, reason: "a file of that name exists")
+            throw .io(operation: "creating the directory", path: path, reason: "a file with that name exists")
         }
     }
 

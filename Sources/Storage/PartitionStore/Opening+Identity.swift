@@ -17,7 +17,7 @@ extension Opening {
                 // Formatting it again would bring a wiped disk back under its old name (R12).
                 throw .damaged(
                     what: "the data directory \(directory) of node \(member.node.rawValue)",
-                    detail: "the file identity is missing")
+                    detail: "the identity file is missing")
             }
             return try format { (ring) throws(StoreError) in
                 var generator = Chance(next64: configuration.random)
@@ -32,17 +32,21 @@ extension Opening {
         }
         guard identity.role == .alone else {
             throw .configuration(
-                "\(directory) holds the data of node \(identity.node.rawValue) of cluster "
-                    + "\(identity.cluster), and this node was started alone: start it with --mesh, or give "
-                    + "it another directory with --data")
+                """
+                \(directory) belongs to node \(identity.node.rawValue) of cluster \(identity.cluster), \
+                but this node was started as a single node: start it with --mesh, or choose another \
+                directory with --data
+                """)
         }
         guard identity.ring.partitionCount == configuration.partitionCount else {
             throw .configuration(
-                "\(directory) was made with \(identity.ring.partitionCount) partitions, the configuration "
-                    + "says \(configuration.partitionCount)")
+                """
+                \(directory) was created with \(identity.ring.partitionCount) partitions, but \
+                \(configuration.partitionCount) are configured
+                """)
         }
         guard identity.incarnation.rawValue < .max else {
-            throw .damaged(what: "the file identity", detail: "the incarnation cannot be counted further")
+            throw .damaged(what: "the identity file", detail: "the incarnation counter is at its maximum")
         }
         identity.incarnation.rawValue += 1
         try DurableFile.replace(identityPath, with: IdentityFile.encode(identity))
@@ -59,22 +63,29 @@ extension Opening {
     ) throws(StoreError) {
         guard identity.role == .member else {
             throw .configuration(
-                "\(directory) holds the data of a node alone, which cannot become a member of a cluster: "
-                    + "start with an empty directory (--data), or without --mesh")
+                """
+                \(directory) belongs to a single node, which cannot join a cluster: start with an empty \
+                directory (--data), or without --mesh
+                """)
         }
         guard identity.cluster == member.cluster, identity.node == member.node,
             identity.store == member.store
         else {
             throw .configuration(
-                "\(directory) holds store \(identity.store) of node \(identity.node.rawValue) of cluster "
-                    + "\(identity.cluster), and its membership says store \(member.store) of node "
-                    + "\(member.node.rawValue) of cluster \(member.cluster): two directories were mixed, "
-                    + "start with an empty one and let it join")
+                """
+                \(directory) contains store \(identity.store) of node \(identity.node.rawValue) of \
+                cluster \(identity.cluster), but its membership file names store \(member.store) of node \
+                \(member.node.rawValue) of cluster \(member.cluster): files from two data directories \
+                were mixed; start with an empty directory and join again
+                """)
         }
         guard identity.ring == member.ring else {
             throw .configuration(
-                "\(directory) was made with other constants of the partition map (R16) than its membership "
-                    + "says: two directories were mixed, start with an empty one and let it join")
+                """
+                \(directory) was created with a partition count or hash seed that differs from its \
+                membership file: files from two data directories were mixed; start with an empty \
+                directory and join again
+                """)
         }
     }
 
@@ -99,7 +110,7 @@ extension Opening {
         let wanted = try restored.origin()
         let isUsed = try holdsRecords()
         guard wanted != nil || !isUsed else {
-            throw .damaged(what: "the data directory \(directory)", detail: "the file identity is missing")
+            throw .damaged(what: "the data directory \(directory)", detail: "the identity file is missing")
         }
         for path in [directory + "/lanes", lanePath, partsPath] { try DurableFile.createDirectory(path) }
         for suffix in ["", "-wal", "-shm"] { try DurableFile.remove(lanePath + "/journal.db" + suffix) }
@@ -110,15 +121,17 @@ extension Opening {
         let seed: (UInt64, UInt64) = (generator.next(), generator.next())
         guard let ring = wanted?.ring ?? HashRing(partitionCount: configuration.partitionCount, seed: seed)
         else {
-            throw .configuration("\(configuration.partitionCount) partitions are not possible")
+            throw .configuration("\(configuration.partitionCount) is not a valid partition count")
         }
         var made = try identity(ring)
         if let wanted {
             guard made.ring == ring, ring.partitionCount == configuration.partitionCount else {
                 let (count, own) = (ring.partitionCount, configuration.partitionCount)
                 throw .configuration(
-                    "the backup in \(directory)/restore has \(count) partitions: it is restored by a node "
-                        + "that founds a cluster; a node alone has \(own)")
+                    """
+                    the backup in \(directory)/restore has \(count) partitions, but a single node has \
+                    \(own): restore it on a node that bootstraps a cluster
+                    """)
             }
             made.cluster = wanted.cluster
             try restored.putInPlace(parts: partsPath)

@@ -21,7 +21,10 @@ struct Opening {
     func open(holding lock: DirectoryLock?) throws(StoreError) -> PartitionStore {
         guard HashRing(partitionCount: configuration.partitionCount, seed: (0, 0)) != nil else {
             throw .configuration(
-                "\(configuration.partitionCount) partitions are not a power of two from 1 to 65536")
+                """
+                the partition count must be a power of two from 1 to 65536, not \
+                \(configuration.partitionCount)
+                """)
         }
         try DurableFile.createDirectory(directory)
         let lock = if let lock { lock } else { try DirectoryLock(directory: directory) }
@@ -80,7 +83,7 @@ struct Opening {
         for name in try DurableFile.names(in: partsPath).sorted() {
             guard let index = Int(name, radix: 16) else { continue }
             guard 0..<tables.count ~= index else {
-                throw .damaged(what: partsPath, detail: "there is no partition \(name)")
+                throw .damaged(what: partsPath, detail: "partition \(name) does not exist")
             }
             applied[index] = try tables[index].openIfPresent()
             tables.closeIdle()

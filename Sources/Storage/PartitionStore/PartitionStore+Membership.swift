@@ -37,13 +37,14 @@ extension PartitionStore {
     public func recordIncarnation(_ incarnation: Incarnation) throws(StoreError) {
         try currentIdentity.withLock { (current) throws(StoreError) in
             guard current.role == .member else {
-                throw .configuration("a node alone counts its incarnations itself")
+                throw .configuration("a single node assigns its own incarnation numbers")
             }
             guard incarnation > current.incarnation else {
                 throw .configuration(
-                    "the control plane issued incarnation \(incarnation.rawValue), and the disk is at "
-                        + "\(current.incarnation.rawValue) already: another process uses a copy of this "
-                        + "directory")
+                    """
+                    the control plane issued incarnation \(incarnation.rawValue), but the disk is already \
+                    at \(current.incarnation.rawValue): another process is using a copy of this directory
+                    """)
             }
             var next = current
             next.incarnation = incarnation

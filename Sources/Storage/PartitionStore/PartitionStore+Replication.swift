@@ -10,7 +10,8 @@ extension PartitionStore {
     public func recoveredLog(of partition: PartitionID) -> RecoveredLog {
         life.withLock { life in
             // Its memory is given back at the start.
-            precondition(!life.isStarted && !life.logs.isEmpty, "a replica begins before the store starts")
+            precondition(
+                !life.isStarted && !life.logs.isEmpty, "replication must begin before the store starts")
             return life.logs[Int(partition.rawValue)]
         }
     }

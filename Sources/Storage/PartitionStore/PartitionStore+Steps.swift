@@ -45,6 +45,6 @@ extension PartitionStore {
 
     private func checkSteps() {
         // A thread that does the same would make the steps meaningless.
-        precondition(isStepped, "the store has threads of its own")
+        precondition(isStepped, "the store runs its own threads and cannot be stepped")
     }
 }

@@ -31,7 +31,7 @@ package struct RestoredTables {
         let file = try StateFile(path: path, what: path, isUnchanging: true)
         try file.check()
         guard file.applied.position == position, file.applied.hash == hash else {
-            throw .damaged(what: path, detail: "it ends at another place of the log than the backup says")
+            throw .damaged(what: path, detail: "its log position does not match the backup's manifest")
         }
     }
 
@@ -48,7 +48,7 @@ package struct RestoredTables {
         // What an interrupted attempt has made of another backup may go.
         let isAttempt = identity.map { $0.role == .member && $0.incarnation.rawValue == 0 } ?? true
         guard identity == nil && !isUsed || isAttempt && DurableFile.exists(ringPath) else {
-            throw .configuration("\(data) holds data already: a backup is restored into an empty directory")
+            throw .configuration("\(data) is not empty: restore a backup into an empty directory")
         }
         try remove()
         try DurableFile.createDirectory(folder)
@@ -86,7 +86,7 @@ package struct RestoredTables {
         guard words.count == 3, let cluster = ClusterID(String(words[2])), let count = Int(words[0]),
             let seed = StoreID(String(words[1])),
             let ring = HashRing(partitionCount: count, seed: (seed.high, seed.low))
-        else { throw .damaged(what: ringPath, detail: "it does not name partitions, a seed and a cluster") }
+        else { throw .damaged(what: ringPath, detail: "expected a partition count, a seed and a cluster ID") }
         return Origin(cluster: cluster, ring: ring)
     }
 

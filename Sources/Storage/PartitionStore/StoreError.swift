@@ -20,21 +20,25 @@ public enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .locked(let directory):
-            "the data directory \(directory) is in use by another process; stop that one first"
+            "the data directory \(directory) is in use by another process; stop that process first"
         case .readOnly(let path):
-            "\(path) cannot be written; give this user write permission or mount the volume writable"
+            "cannot write to \(path); give this user write permission or mount the volume read-write"
         case .full(let path):
-            "there is no room left for \(path); free or add disk space and start again, nothing "
-                + "acknowledged was lost"
+            "no disk space left for \(path); free or add space and restart (no acknowledged data was lost)"
         case .damaged(let what, let detail):
-            "\(what) is damaged (\(detail)); restore this node's data from a replica or a backup, "
-                + "do not go on with it"
+            """
+            \(what) is damaged (\(detail)); do not use this data directory: restore the node from a \
+            replica or a backup
+            """
         case .newerFormat(let what, let found, let newest):
-            "\(what) has format \(found), this program reads up to \(newest); start the newer version"
+            """
+            \(what) has format \(found), but this program supports formats up to \(newest); run the newer \
+            release
+            """
         case .configuration(let reason):
             "\(reason); correct the configuration"
         case .io(let operation, let path, let reason):
-            "\(operation) failed for \(path): \(reason); check the disk and the system's log, then restart"
+            "\(operation) failed for \(path): \(reason); check the disk and the system log, then restart"
         case .closed:
             "the store is closed; open it again"
         }

@@ -29,14 +29,14 @@ package struct StoreExamination: Sendable {
         self.directory = directory
         scratch = NSTemporaryDirectory() + "apus-doctor-\(UUID().uuidString)"
         guard DurableFile.exists(directory) else {
-            throw .configuration("there is no directory \(directory)")
+            throw .configuration("directory \(directory) does not exist")
         }
         let lock = try DirectoryLock(directory: directory)
         defer { lock.release() }
         do {
             try FileManager.default.createDirectory(atPath: scratch, withIntermediateDirectories: true)
         } catch {
-            throw .io(operation: "making a directory", path: scratch, reason: error.localizedDescription)
+            throw .io(operation: "creating a directory", path: scratch, reason: error.localizedDescription)
         }
         defer { try? FileManager.default.removeItem(atPath: scratch) }
         try note { (found) throws(StoreError) in
@@ -48,7 +48,7 @@ package struct StoreExamination: Sendable {
         guard let identity else {
             try note { (found) throws(StoreError) in
                 if try PartitionStore.holdsRecords(in: directory), !found.restores {
-                    throw .damaged(what: directory, detail: "the file identity is missing")
+                    throw .damaged(what: directory, detail: "the identity file is missing")
                 }
             }
             return
@@ -90,14 +90,19 @@ package struct StoreExamination: Sendable {
         do {
             let file = hasLog ? try Connection(path: copy, create: false) : try Connection(unchanging: path)
             let answer = try file.pragma("quick_check(1)")
-            guard answer == "ok" else { throw StoreError.damaged(what: what, detail: answer ?? "no answer") }
+            guard answer == "ok" else {
+                throw StoreError.damaged(
+                    what: what, detail: answer ?? "SQLite's integrity check returned no result")
+            }
             let rows = try file.statement(
                 """
                 SELECT appliedEpoch, appliedPosition, appliedHash, appliedTime, (SELECT count(*) FROM actor) \
                 FROM meta
                 """)
             defer { rows.reset() }
-            guard try rows.step() else { throw StoreError.damaged(what: what, detail: "it has no end") }
+            guard try rows.step() else {
+                throw StoreError.damaged(what: what, detail: "its applied log position is missing")
+            }
             actors += Int(rows.integer(at: 4))
             return LogEnd(
                 epoch: Epoch(rawValue: UInt64(bitPattern: rows.integer(at: 0))),

@@ -115,10 +115,10 @@ struct SecureListenerTests {
             try? FileManager.default.removeItem(atPath: foreign)
         }
         for (chain, key, sentence) in [
-            ("/nowhere.pem", one.keyFile, "/nowhere.pem has no certificate in PEM"),
-            (one.file, other.keyFile, "has no private key that fits"),
-            (one.file, one.file, "has no private key"),
-            (one.file, foreign, "has no private key that fits"),
+            ("/nowhere.pem", one.keyFile, "/nowhere.pem contains no PEM certificate"),
+            (one.file, other.keyFile, "private key that matches"),
+            (one.file, one.file, "no unencrypted PEM private key"),
+            (one.file, foreign, "private key that matches"),
         ] {
             let error = #expect(throws: UnusableCertificate.self) {
                 try ServerCertificate(chain: chain, key: key)

@@ -107,11 +107,11 @@ struct TLSTests {
             guard case .unreachable(let reason)? = error else { return "\(String(describing: error))" }
             return reason
         }
-        #expect(try await failure(HTTPServers(), url).contains("certificate is not acceptable"))
+        #expect(try await failure(HTTPServers(), url).contains("certificate failed verification"))
         let other = "https://localhost:\(port)/"
-        #expect(try await failure(servers, other).contains("certificate is not acceptable"))
+        #expect(try await failure(servers, other).contains("certificate failed verification"))
         let missing = HTTPServers(trust: TLSTrust(authorities: "/nowhere.pem"))
-        #expect(try await failure(missing, url).contains("authorities"))
+        #expect(try await failure(missing, url).contains("certificate authority"))
         try await server.close()
     }
 

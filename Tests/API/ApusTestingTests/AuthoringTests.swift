@@ -174,7 +174,7 @@ struct AuthoringTests {
         let node = try await TestNode(Practice())
         let long = node.client.appointment(String(repeating: "x", count: 200))
         let error = await #expect(throws: ActorError.self) { try await long.create() }
-        #expect(error?.message == "part 0 of the key has 200 bytes, the limit is 128")
+        #expect(error?.message == "part 0 of the key is 200 bytes long, but the limit is 128")
         await #expect(throws: ActorError.self) { try await long.confirm() }
         let computed = await #expect(throws: ActorError.self) {
             try await node.client.appointment("a").computed()

@@ -27,7 +27,7 @@ import Testing
         "Addresses that nobody can dial are refused with a sentence",
         arguments: [
             ("0.0.0.0:7430", nil, nil, "--advertise"), ("[::]:7430", nil, nil, "--advertise"),
-            ("10.0.0.1:0", nil, nil, "a port of its own"), ("10.0.0.1:1", "n1:0", nil, "a port of its own"),
+            ("10.0.0.1:0", nil, nil, "a fixed port"), ("10.0.0.1:1", "n1:0", nil, "a fixed port"),
             ("10.0.0.1:1", "0.0.0.0:1", nil, "--advertise"),
             ("10.0.0.1:1", nil, "0.0.0.0:1", "--advertise-clients"),
         ])

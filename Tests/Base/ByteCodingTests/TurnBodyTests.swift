@@ -103,7 +103,7 @@ struct TurnBodyTests {
             [0, 8, 1, 1, 97, 1, 1, 97, 0], [0, 8, 2, 1, 0], [0, 8, 3, 0], [0, 8, 7], [0, 8, 8, 5, 7, 1, 9],
             [0, 8],
         ] {
-            #expect(throws: WireError.invalid("only items belong to a partition")) {
+            #expect(throws: WireError.invalid("a partition record can contain only items")) {
                 try TurnBody.decode(bytes)
             }
         }

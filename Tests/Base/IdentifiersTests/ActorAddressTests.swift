@@ -113,7 +113,9 @@ struct ActorAddressTests {
     }
 
     @Test func errorsSayWhatIsWrong() {
-        #expect(AddressError.keyPartCount(9).description == "the key has 9 parts, allowed are 1 to 8")
-        #expect("\(AddressError.kindTooLong(bytes: 65))" == "the actor kind has 65 bytes, the limit is 64")
+        #expect(AddressError.keyPartCount(9).description == "the key has 9 parts, but must have 1 to 8")
+        #expect(
+            "\(AddressError.kindTooLong(bytes: 65))" == "the actor kind is 65 bytes long, but the limit is 64"
+        )
     }
 }

@@ -285,8 +285,8 @@ struct AccessMatrixTests {
     }
 
     @Test(arguments: [
-        ("{}", "may"), (#"{"may":"all"}"#, "there are read, call, operate, cluster"),
-        (#"{"may":"call","keys":"%"}"#, "no pattern"), (#"{"may":"call","expiresInSeconds":0}"#, "expires"),
+        ("{}", "may"), (#"{"may":"all"}"#, "one of: read, call, operate, cluster"),
+        (#"{"may":"call","keys":"%"}"#, "key pattern"), (#"{"may":"call","expiresInSeconds":0}"#, "expires"),
         (#"{"may":"call","kind":"order"}"#, "kind"), (#"{"may":4}"#, "may"), ("[", "body"),
     ])
     func aWrongWishIsExplained(body: String, hint: String) async throws {

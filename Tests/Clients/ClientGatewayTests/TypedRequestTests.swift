@@ -30,8 +30,8 @@ struct TypedRequestTests {
         arguments: [
             ("/actors/counter/a/actions/echo", "amount=4", "found form data"),
             ("/actors/counter/a/actions/echo", "{'a':1}", "double quotes"),
-            ("/actors/counter/a/queues/requests", #"{"body":1,"delay":5}"#, #"meant is perhaps \"delayMs\""#),
-            ("/actors/counter/a/queues/requests", #"{"Body":1}"#, #"meant is perhaps \"body\""#),
+            ("/actors/counter/a/queues/requests", #"{"body":1,"delay":5}"#, #"did you mean \"delayMs\""#),
+            ("/actors/counter/a/queues/requests", #"{"Body":1}"#, #"did you mean \"body\""#),
             ("/actors/counter/a/queues/requests", #"{"body":1,}"#, "trailing comma"),
             ("/actors/counter/a/actions/incremnet", "1", #"there is \"increment\""#),
             ("/actors/Counter/a/actions/echo", "1", #"there is \"counter\""#),

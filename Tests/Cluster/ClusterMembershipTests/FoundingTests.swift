@@ -127,7 +127,7 @@ import Testing
         expectError("node.pem failed") { _ = try without("cluster/node.pem") }
         expectError("authority.key failed") { _ = try without("cluster/authority.key") }
         let directory = try without("identity")
-        expectError("the file identity is missing") {
+        expectError("the identity file is missing") {
             _ = try PartitionStore.open(
                 try #require(directory.storeConfiguration), holding: directory.lock)
         }
@@ -150,12 +150,12 @@ import Testing
         let store = try PartitionStore.open(StoreConfiguration(directory: scratch.sub("n1")))
         let identity = store.identity
         try store.close()
-        expectError("a node alone, which cannot become a member") {
+        expectError("a single node, which cannot join a cluster") {
             _ = try MemberDirectory.open(scratch.sub("n1"))
         }
         // Even if an attempt to found was interrupted here before.
         try Data("apus-draft 1\n".utf8).write(to: URL(filePath: scratch.sub("n1/cluster/draft")))
-        expectError("a node alone, which cannot become a member") {
+        expectError("a single node, which cannot join a cluster") {
             _ = try MemberDirectory.open(scratch.sub("n1"))
         }
         let again = try PartitionStore.open(StoreConfiguration(directory: scratch.sub("n1")))

@@ -227,7 +227,7 @@ struct CodingTests {
             ),
         ]
         for (sentence, change) in table { #expect(refusal(change) == sentence) }
-        #expect(refusal { $0.partitions += $0.partitions } == "partitions is 2 long, the limit is 1")
+        #expect(refusal { $0.partitions += $0.partitions } == "partitions has length 2, but the limit is 1")
         #expect(refusal { $0.version = MapVersion(rawValue: 99) }?.contains("contradict") == true)
     }
 

@@ -200,7 +200,7 @@ import Testing
     }
 
     @Test func `An identity of a newer version is refused as such`() {
-        #expect(throws: StoreError.newerFormat(what: "the file identity", found: 3, newest: 2)) {
+        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 3, newest: 2)) {
             try IdentityFile.decode(Array("apus-store 3\nwhatever\n".utf8))
         }
     }

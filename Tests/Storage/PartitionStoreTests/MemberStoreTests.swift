@@ -72,7 +72,7 @@ import Testing
         do throws(StoreError) {
             _ = try Self.open(path, as: member)
             Issue.record("opened without an identity")
-        } catch { #expect("\(error)".contains("restore this node's data from a replica")) }
+        } catch { #expect("\(error)".contains("restore the node from a replica")) }
         // Nor is an empty one.
         try FileManager.default.createDirectory(
             atPath: scratch.sub("empty"), withIntermediateDirectories: true)
@@ -93,14 +93,14 @@ import Testing
             } catch { return "\(error)" }
         }
         let alone = sentence { () throws(StoreError) in try Self.open(scratch.sub("alone"), as: member) }
-        #expect(alone.contains("a node alone") && alone.contains("empty directory"))
+        #expect(alone.contains("a single node") && alone.contains("empty directory"))
         let unasked = sentence { () throws(StoreError) in
             try PartitionStore.open(StoreConfiguration(directory: scratch.sub("member")))
         }
         #expect(unasked.contains("of node 2") && unasked.contains("--mesh"))
         for other in [try Self.member(8), try Self.member(node: 8), try Self.member(store: 8)] {
             let text = sentence { () throws(StoreError) in try Self.open(scratch.sub("member"), as: other) }
-            #expect(text.contains("two directories were mixed"))
+            #expect(text.contains("two data directories were mixed"))
         }
         var ring = member
         ring.ring = try #require(HashRing(partitionCount: 4, seed: (5, 7)))

@@ -130,7 +130,7 @@ extension ProcessTests {
                 try Data("x".utf8).write(to: URL(fileURLWithPath: file))
                 let onFile = try fixture.spawnNode(data: file)
                 #expect(try await onFile.waitForEnd() == .exited(1))
-                #expect(onFile.output.text.contains("a file of that name exists"), "\(onFile.output.text)")
+                #expect(onFile.output.text.contains("a file with that name exists"), "\(onFile.output.text)")
                 let nowhere = try fixture.spawnNode(data: fixture.directory + "/no/such/parent")
                 #expect(try await nowhere.waitForEnd() == .exited(1))
                 #expect(nowhere.output.text.contains("no/such/parent"), "\(nowhere.output.text)")
@@ -139,7 +139,7 @@ extension ProcessTests {
                     let readOnly = try fixture.spawnNode(data: disk + "/data")
                     #expect(try await readOnly.waitForEnd() == .exited(1))
                     #expect(
-                        readOnly.output.text.contains("\(disk)/data cannot be written"),
+                        readOnly.output.text.contains("cannot write to \(disk)/data"),
                         "\(readOnly.output.text)")
                 }
             }
@@ -169,12 +169,12 @@ extension ProcessTests {
                         if acknowledged > 100_000 { break }
                     }
                     #expect(try await process.waitForEnd() == .exited(74))
-                    #expect(process.output.text.contains("there is no room left"), "\(process.output.text)")
+                    #expect(process.output.text.contains("no disk space left"), "\(process.output.text)")
                     // As long as there is no room, it says so again instead of starting half.
                     let again = try fixture.spawnNode(data: data)
                     let end = try await again.waitForEnd()
                     #expect(end == .exited(1) || end == .exited(74))
-                    #expect(again.output.text.contains("there is no room left"), "\(again.output.text)")
+                    #expect(again.output.text.contains("no disk space left"), "\(again.output.text)")
 
                     try FileManager.default.removeItem(atPath: disk + "/filler")
                     fixture.forgetNode()

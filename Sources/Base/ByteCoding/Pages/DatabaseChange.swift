@@ -45,17 +45,17 @@ extension DatabaseChange {
     public init(from reader: inout ByteReader) throws(WireError) {
         let version = try reader.byte()
         guard version == 1 else {
-            throw .version(what: "a change of a database", found: UInt64(version), newest: 1)
+            throw .version(what: "database change", found: UInt64(version), newest: 1)
         }
         pagesBefore = UInt32(try reader.count("a database", limit: Self.pagesMax))
         pagesAfter = UInt32(try reader.count("a database", limit: Self.pagesMax))
-        let count = try reader.count("the changes of a commit", limit: Int(pagesAfter))
+        let count = try reader.count("a commit's page count", limit: Int(pagesAfter))
         var changes: [PageChange] = []
         // A change has 20 bytes at least, so a damaged count cannot ask for more memory than there is data.
         changes.reserveCapacity(min(count, reader.remaining / 20))
         var previous = 0
         for _ in 0..<count {
-            let distance = try reader.count("the distance of a page", limit: Int(pagesAfter) - previous)
+            let distance = try reader.count("a page offset", limit: Int(pagesAfter) - previous)
             guard distance > 0 else { throw .invalid("a page changes twice in one commit") }
             previous += distance
             changes.append(

@@ -48,8 +48,9 @@ public enum PageChangeError: Error, Hashable, Sendable, CustomStringConvertible 
 
     public var description: String {
         switch self {
-        case .otherPage(let page): "page \(page) of the database is not the one that the commit changed"
-        case .otherResult(let page): "the change of page \(page) does not lead to what the commit wrote"
+        case .otherPage(let page): "database page \(page) differs from the page that the commit changed"
+        case .otherResult(let page):
+            "applying the change to page \(page) does not reproduce the committed page"
         }
     }
 }

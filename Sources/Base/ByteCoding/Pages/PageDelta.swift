@@ -72,9 +72,9 @@ public struct PageDelta: Hashable, Sendable {
         var reader = ByteReader(bytes)
         var place = 0
         while !reader.isAtEnd {
-            place += try reader.count("the distance of a run", limit: Self.pageBytes - place)
-            let length = try reader.count("a run", limit: Self.pageBytes - place)
-            guard length > 0 else { throw .invalid("a run of a page is empty") }
+            place += try reader.count("a byte range's offset", limit: Self.pageBytes - place)
+            let length = try reader.count("a byte range", limit: Self.pageBytes - place)
+            guard length > 0 else { throw .invalid("a page change has an empty byte range") }
             body(place, bytes[try reader.skip(length)])
             place += length
         }

@@ -83,7 +83,7 @@ extension TurnOperation {
 
     /// Reads back what `itemID` wrote.
     public static func itemNumber(_ id: [UInt8]) throws(WireError) -> UInt64 {
-        guard id.count == 8 else { throw .invalid("an item number has 8 bytes, not \(id.count)") }
+        guard id.count == 8 else { throw .invalid("an item number must be 8 bytes, not \(id.count)") }
         return id.reduce(0) { $0 << 8 | UInt64($1) }
     }
 }
@@ -241,7 +241,7 @@ public struct TurnBody: Sendable {
         case 8:
             // One level, so that no record leads the reader deep.
             guard let tag = reader.peek(), 4...6 ~= tag else {
-                throw .invalid("only items belong to a partition")
+                throw .invalid("a partition record can contain only items")
             }
             return .ofPartition(try decodeOperation(&reader))
         case 9:

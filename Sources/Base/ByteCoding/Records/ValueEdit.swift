@@ -45,7 +45,7 @@ public struct ValueEdit: Hashable, Sendable {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
         guard version == 1 else {
-            throw .version(what: "a change of a value", found: UInt64(version), newest: 1)
+            throw .version(what: "value edit", found: UInt64(version), newest: 1)
         }
         let hash = try reader.fixed(UInt64.self)
         let count = try reader.count("a value", limit: Self.valueBytesMax)
@@ -54,13 +54,13 @@ public struct ValueEdit: Hashable, Sendable {
         var place = 0
         while !reader.isAtEnd {
             new += bytes[try reader.blobRange()]
-            place += try reader.count("what a change leaves out", limit: old.count - place)
-            let taken = try reader.count("what a change takes", limit: old.count - place)
+            place += try reader.count("an edit's skipped range", limit: old.count - place)
+            let taken = try reader.count("an edit's copied range", limit: old.count - place)
             new += old[place..<place + taken]
             place += taken
         }
         guard new.count == count, XXH64.hash(new) == hash else {
-            throw .invalid("a change of a value does not lead to what was stored")
+            throw .invalid("applying a value edit does not reproduce the stored value")
         }
         return new
     }

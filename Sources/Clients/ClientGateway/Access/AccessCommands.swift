@@ -26,8 +26,10 @@ extension AccessGate {
         guard policy.operatorDigest != nil else {
             throw ActorError(
                 "open",
-                "this node asks nobody for a token, so one would open nothing: start it with "
-                    + "--operator-token-file FILE first", group: "access")
+                """
+                authentication is disabled on this node; start it with --operator-token-file FILE before \
+                you create tokens
+                """, group: "access")
         }
         var text = JSONText()
         switch operation {
@@ -46,18 +48,19 @@ extension AccessGate {
             let token = AccessToken.make()
             let grant = try Self.grant(for: token, body, at: now)
             guard (register.book?.found(by: grant.name) ?? []).allSatisfy({ !$0.isGood(at: now) }) else {
-                throw .validation("there is a token \"\(grant.name)\": revoke it first", field: "name")
+                throw .validation("token \"\(grant.name)\" already exists; revoke it first", field: "name")
             }
             try await register.add(grant)
             Self.write(grant, token, to: &text)
         case .revoke(let name):
             let found = register.book?.found(by: name) ?? []
             guard !found.isEmpty else {
-                throw ActorError("unknown_token", "there is no token \"\(name.prefix(80))\"", group: "access")
+                throw ActorError(
+                    "unknown_token", "token \"\(name.prefix(80))\" does not exist", group: "access")
             }
             try await register.revoke(found.map(\.digest))
             text.object { text in
-                text.member("message") { $0.string("the token lets nobody in any more") }
+                text.member("message") { $0.string("token revoked") }
             }
         }
         return Payload(text.bytes)
@@ -90,16 +93,16 @@ extension AccessGate {
         let bytes = body == .null ? Array("{}".utf8) : body.bytes
         let members: [String: JSONSlice]
         do throws(JSONError) { members = try JSONSlice.members(of: bytes.span) } catch {
-            throw .validation("the request's body is \(TypedText.explain(error, in: bytes))", field: "body")
+            throw .validation("the request body is \(TypedText.explain(error, in: bytes))", field: "body")
         }
         let known = ["may", "name", "kinds", "keys", "expiresInSeconds", "requestsPerSecond"]
         if let unknown = members.keys.sorted().first(where: { !known.contains($0) }) {
-            throw .validation("a token has no \"\(unknown.prefix(40))\"", field: "body")
+            throw .validation("unknown token field \"\(unknown.prefix(40))\"", field: "body")
         }
         func texts(_ name: String) throws(ActorError) -> [String] {
             guard let slice = members[name], !slice.isNull(in: bytes.span) else { return [] }
             guard let texts = slice.strings(in: bytes.span) else {
-                throw .validation("\(name) must be a text or several", field: name)
+                throw .validation("\(name) must be a string or an array of strings", field: name)
             }
             return texts
         }
@@ -107,19 +110,22 @@ extension AccessGate {
         for name in try texts("may") {
             guard let scope = AccessScopes(name: name) else {
                 throw .validation(
-                    "there is no scope \"\(name.prefix(40))\"; there are "
+                    "unknown scope \"\(name.prefix(40))\"; expected one of: "
                         + AccessScopes.all.names.joined(separator: ", "), field: "may")
             }
             scopes.formUnion(scope)
         }
         guard !scopes.isEmpty else {
             throw .validation(
-                "say what the token is for: \(AccessScopes.all.names.joined(separator: ", "))", field: "may")
+                "a token needs at least one scope: \(AccessScopes.all.names.joined(separator: ", "))",
+                field: "may")
         }
         var keys: [KeyPattern] = []
         for text in try texts("keys") {
             guard let key = KeyPattern(text) else {
-                throw .validation("\"\(text.prefix(80))\" is no pattern like org-1/*", field: "keys")
+                throw .validation(
+                    "\"\(text.prefix(80))\" is not a valid key pattern; expected a pattern like org-1/*",
+                    field: "keys")
             }
             keys.append(key)
         }
@@ -127,7 +133,7 @@ extension AccessGate {
         if let slice = members["expiresInSeconds"], !slice.isNull(in: bytes.span) {
             guard let seconds = slice.integer(in: bytes.span), 1...secondsMax ~= seconds else {
                 throw .validation(
-                    "expiresInSeconds must be 1 to \(secondsMax)", field: "expiresInSeconds")
+                    "expiresInSeconds must be between 1 and \(secondsMax)", field: "expiresInSeconds")
             }
             end = now + .seconds(Int64(seconds))
         }
@@ -135,7 +141,8 @@ extension AccessGate {
         if let slice = members["requestsPerSecond"], !slice.isNull(in: bytes.span) {
             guard let number = slice.integer(in: bytes.span), 1...UInt64(AccessGrant.rateMax) ~= number else {
                 throw .validation(
-                    "requestsPerSecond must be 1 to \(AccessGrant.rateMax)", field: "requestsPerSecond")
+                    "requestsPerSecond must be between 1 and \(AccessGrant.rateMax)",
+                    field: "requestsPerSecond")
             }
             rate = Int(number)
         }
@@ -143,7 +150,7 @@ extension AccessGate {
             digest: AccessToken.digest(of: token), name: try texts("name").first ?? "", scopes: scopes,
             kinds: try texts("kinds"), keys: keys, createdAt: now, expiresAt: end, rate: rate)
         guard grant.isValid else {
-            throw .validation("a name, the kinds or the keys are past a limit", field: "body")
+            throw .validation("the token's name, kinds or keys exceed a limit", field: "body")
         }
         return grant
     }

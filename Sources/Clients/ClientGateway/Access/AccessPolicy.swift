@@ -33,8 +33,10 @@ public struct AccessPolicy: Sendable {
 /// An operator's token that protects nothing.
 public struct WeakToken: Error, CustomStringConvertible {
     public var description: String {
-        "the operator's token must be one word of \(AccessToken.charactersMin) characters or more, such as "
-            + "`openssl rand -hex 32` makes"
+        """
+        the operator token must be at least \(AccessToken.charactersMin) characters long, without spaces; \
+        generate one with `openssl rand -hex 32`
+        """
     }
 }
 
@@ -56,23 +58,25 @@ public struct NoAccessRegister: AccessRegister {
 
 extension ActorError {
     fileprivate static let noTokens = ActorError(
-        "no_tokens", "this node keeps no tokens", group: "access")
+        "no_tokens", "this node does not store tokens", group: "access")
     static let tokenNeeded = ActorError(
-        "unauthenticated", "the node asks for a token: send the header Authorization: Bearer TOKEN",
+        "unauthenticated", "authentication is required; send the header Authorization: Bearer TOKEN",
         group: "access")
     static let tokensUnread = ActorError(
-        "unavailable", "the node does not know yet which tokens are good; try again in a moment",
+        "unavailable", "the node has not loaded its tokens yet; try again shortly",
         group: "node")
     static let limited = ActorError(
-        "limited", "too many requests came from here; try again in a second", group: "access")
+        "limited", "rate limit exceeded for this client; try again in a second", group: "access")
     static let actorLimited = ActorError(
-        "limited", "too many requests came for this actor; try again in a second", group: "access")
+        "limited", "rate limit exceeded for this actor; try again in a second", group: "access")
     static let tokenUnknown = ActorError(
-        "unauthenticated", "the token is unknown here, expired, or was revoked", group: "access")
+        "unauthenticated", "the token is invalid, expired or revoked", group: "access")
     static let strangersOperate = ActorError(
         "forbidden",
-        "a node that asks for no token takes this from its own machine only; start it with "
-            + "--operator-token-file, or with --open if its network is closed",
+        """
+        without authentication, the node accepts this request only from its own machine; start it with \
+        --operator-token-file, or with --open on a private network
+        """,
         group: "access")
 
     static func outOfScope(_ scope: AccessScopes, _ caller: Caller) -> ActorError {
@@ -80,8 +84,8 @@ extension ActorError {
         return ActorError(
             "forbidden",
             missing.isEmpty
-                ? "the token is not good for this actor"
-                : "the token does not allow this: it lacks the scope \(missing.joined(separator: " and "))",
+                ? "the token does not grant access to this actor"
+                : "the token lacks the required scope: \(missing.joined(separator: " and "))",
             group: "access")
     }
 }

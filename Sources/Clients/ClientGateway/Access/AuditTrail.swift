@@ -68,7 +68,7 @@ public final class AuditTrail: Sendable {
             let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
             guard file >= 0, line.withUnsafeBytes({ write(file, $0.baseAddress, $0.count) }) == line.count
             else {
-                logger.error("the audit cannot be written to \(path): \(String(cString: strerror(errno)))")
+                logger.error("cannot write to the audit log \(path): \(String(cString: strerror(errno)))")
                 if file >= 0 { close(file) }
                 return
             }

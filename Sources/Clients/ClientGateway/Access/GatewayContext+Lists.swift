@@ -69,7 +69,7 @@ extension GatewayContext {
 
     private static func outcome(_ reply: ActorReply) -> Result<SteeringOutcome, ActorError> {
         guard case .output(let output) = reply, let outcome = SteeringOutcome(output) else {
-            return .failure(.badRequest("this request's identity was used for another request"))
+            return .failure(.badRequest("this request ID was already used for a different request"))
         }
         return .success(outcome)
     }

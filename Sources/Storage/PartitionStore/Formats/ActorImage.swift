@@ -98,7 +98,7 @@ package struct ActorImage: Hashable, Sendable {
         var (reader, image) = (ByteReader(bytes), ActorImage())
         let found = try reader.byte()
         guard found == version else {
-            throw .version(what: "image of an actor", found: UInt64(found), newest: UInt64(version))
+            throw .version(what: "actor image", found: UInt64(found), newest: UInt64(version))
         }
         image.isLast = try reader.bool()
         image.head = try reader.optional { reader throws(WireError) in

@@ -8,7 +8,7 @@ import Identifiers
 /// count the incarnation up by itself.
 package enum IdentityFile {
     static let versionNewest = 2
-    static let what = "the file identity"
+    static let what = "the identity file"
 
     package static func encode(_ identity: StoreIdentity) -> [UInt8] {
         let seed = StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1)
@@ -45,7 +45,7 @@ package enum IdentityFile {
         guard lines.count == 9, lines[8].isEmpty else { throw broken("it does not have 8 lines") }
         let covered = lines[0..<7].joined(separator: "\n") + "\n"
         guard lines[7] == "crc32c \(CRC32C.checksum(Array(covered.utf8)))" else {
-            throw broken("the checksum does not fit")
+            throw broken("the checksum does not match")
         }
         func value(_ line: Int, _ name: String) -> String? {
             lines[line].hasPrefix(name + " ") ? String(lines[line].dropFirst(name.utf8.count + 1)) : nil
@@ -57,13 +57,13 @@ package enum IdentityFile {
             let partitions = value(5, "partitions").flatMap({ Int($0) }),
             let seed = value(6, "seed").flatMap({ StoreID($0) }),
             let ring = HashRing(partitionCount: partitions, seed: (seed.high, seed.low))
-        else { throw broken("a line cannot be read") }
+        else { throw broken("a line cannot be parsed") }
         let identity = StoreIdentity(
             found == version(of: .member) ? .member : .alone, cluster: cluster, node: NodeID(rawValue: node),
             store: store,
             incarnation: Incarnation(rawValue: incarnation), ring: ring)
         // Numbers have more forms than the one that is written here, such as "+7".
-        guard encode(identity) == bytes else { throw broken("a line has another form than ours") }
+        guard encode(identity) == bytes else { throw broken("a line is not in canonical form") }
         return identity
     }
 

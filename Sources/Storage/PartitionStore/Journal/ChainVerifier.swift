@@ -38,14 +38,14 @@ struct ChainVerifier {
 
     mutating func row(_ header: BatchHeader, key: UInt64) throws(StoreError) {
         guard header.sequence == key else {
-            throw damage("the row \(key) says that it is the row \(header.sequence)")
+            throw damage("row \(key) has the sequence number \(header.sequence)")
         }
         if let lastRow {
             guard header.sequence == lastRow.sequence + 1 else {
-                throw damage("the row \(lastRow.sequence + 1) is missing")
+                throw damage("row \(lastRow.sequence + 1) is missing")
             }
             guard header.previousHash == lastRow.hash else {
-                throw damage("the row \(header.sequence) does not continue the row before it")
+                throw damage("row \(header.sequence) does not follow the previous row")
             }
         } else {
             firstSequence = header.sequence
@@ -65,7 +65,7 @@ struct ChainVerifier {
             throw damage("\(place) breaks the hash chain")
         }
         if let last = chains[index].records.last, record.epoch < last.epoch {
-            throw damage("\(place) goes back to an older epoch")
+            throw damage("\(place) has an older epoch than the previous record")
         }
         if chains[index].records.isEmpty { chains[index].previousHash = record.previousHash }
         chains[index].end = record.position
@@ -80,7 +80,10 @@ struct ChainVerifier {
         let index = try known(partition)
         if let end = chains[index].end, position > end {
             throw damage(
-                "partition \(index) is cut after record \(position.rawValue), but ends at \(end.rawValue)")
+                """
+                partition \(index) is truncated after record \(position.rawValue), but ends at \
+                \(end.rawValue)
+                """)
         }
         if chains[index].end == position { return }
         // That of a record which goes, or of one that an earlier cut had left at the end.
@@ -106,7 +109,7 @@ struct ChainVerifier {
 
     private func known(_ partition: PartitionID) throws(StoreError) -> Int {
         let index = Int(partition.rawValue)
-        guard index < chains.count else { throw damage("an entry of the unknown partition \(index)") }
+        guard index < chains.count else { throw damage("an entry belongs to unknown partition \(index)") }
         return index
     }
 
@@ -129,25 +132,32 @@ struct ChainVerifier {
         let applied = chain.applied.position
         guard end >= applied else {
             throw damage(
-                "it ends partition \(index) at record \(end.rawValue), but \(applied.rawValue) are applied")
+                """
+                partition \(index) ends at record \(end.rawValue), but records up to \(applied.rawValue) \
+                were applied
+                """)
         }
         guard let first = chain.records.first, first.position <= applied.next else {
             // Only a snapshot, or what is cut off, leaves no record behind what is applied.
             if chain.records.isEmpty, end == applied, chain.hash ?? chain.applied.hash == chain.applied.hash {
                 return
             }
-            throw damage("partition \(index) has records missing after \(applied.rawValue), which is applied")
+            throw damage(
+                "partition \(index) is missing records after the last applied record, \(applied.rawValue)")
         }
         if first.position == applied.next {
             guard chain.previousHash == chain.applied.hash else {
                 throw damage(
-                    "record \(first.position.rawValue) of partition \(index) does not continue "
-                        + "what was applied")
+                    """
+                    record \(first.position.rawValue) of partition \(index) does not follow the last \
+                    applied record
+                    """)
             }
         } else {
             guard chain.records[Int(applied.rawValue - first.position.rawValue)].hash == chain.applied.hash
             else {
-                throw damage("record \(applied.rawValue) of partition \(index) is not the one applied")
+                throw damage(
+                    "record \(applied.rawValue) of partition \(index) differs from the applied record")
             }
         }
     }

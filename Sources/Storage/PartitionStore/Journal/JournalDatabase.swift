@@ -35,7 +35,7 @@ final class JournalDatabase {
             connection = try Connection(durable: path)
             guard try connection.pragma("journal_mode=WAL") == "wal" else {
                 throw StoreError.io(
-                    operation: "turning on the write-ahead log", path: path,
+                    operation: "enabling the write-ahead log", path: path,
                     reason: "the file system does not support it")
             }
             try connection.pragma("secure_delete=OFF")
@@ -70,7 +70,7 @@ final class JournalDatabase {
             throw StoreError(error, what: Self.what, path: path)
         }
         guard answer == "ok" else {
-            throw .damaged(what: Self.what, detail: answer ?? "SQLite's check gave no answer")
+            throw .damaged(what: Self.what, detail: answer ?? "SQLite's integrity check returned no result")
         }
     }
 

@@ -27,7 +27,7 @@ extension JournalRows {
     ) throws(StoreError) -> [LogRecord] {
         let row = try rows.row(span.sequence, now: now) { () throws(StoreError) in
             guard let row = try journal.row(span.sequence) else {
-                throw .damaged(what: "the journal", detail: "the row \(span.sequence) is missing")
+                throw .damaged(what: "the journal", detail: "row \(span.sequence) is missing")
             }
             return row
         }

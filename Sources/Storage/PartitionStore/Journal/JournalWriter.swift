@@ -281,7 +281,7 @@ extension JournalWriter.WorkQueue {
             // What is not there cannot be cut off; the next start would find a gap.
             precondition(
                 position <= ends[index],
-                "partition \(index) cut after record \(position.rawValue) of \(ends[index].rawValue)")
+                "partition \(index) truncated after record \(position.rawValue) of \(ends[index].rawValue)")
             ends[index] = position
         }
         if case .reset(let reset) = control.kind {

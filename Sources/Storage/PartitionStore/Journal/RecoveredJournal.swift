@@ -27,9 +27,11 @@ struct RecoveredJournal {
         guard !scan.losesCommits else {
             throw damage(
                 scan.isHeaderBroken
-                    ? "the header of \(path)-wal is broken"
-                    : "\(path)-wal breaks after frame \(scan.soundFrames), "
-                        + "before \(scan.commitsAfter) commits")
+                    ? "the header of \(path)-wal is corrupt"
+                    : """
+                    \(path)-wal is corrupt after frame \(scan.soundFrames), which precedes \
+                    \(scan.commitsAfter) commits
+                    """)
         }
         let database = try JournalDatabase(
             path: path, pagesMax: configuration.journalPagesMax, logStep: configuration.journalLogStep)
@@ -117,7 +119,7 @@ struct RecoveredJournal {
         private mutating func add(_ control: ControlEntry, key: UInt64) throws(StoreError) {
             let number = Int(control.partition.rawValue)
             guard number < unapplied.count else {
-                throw damage("an entry of the unknown partition \(number)")
+                throw damage("an entry belongs to unknown partition \(number)")
             }
             switch control.kind {
             case .truncate(let position):
@@ -146,8 +148,10 @@ struct RecoveredJournal {
     }
 
     private static func readWitness(_ path: String) throws(StoreError) -> Witness {
-        guard let bytes = try DurableFile.read(path) else { throw damage("its witness \(path) is missing") }
-        guard let witness = Witness(bytes) else { throw damage("its witness \(path) cannot be read") }
+        guard let bytes = try DurableFile.read(path) else {
+            throw damage("its witness file \(path) is missing")
+        }
+        guard let witness = Witness(bytes) else { throw damage("its witness file \(path) is invalid") }
         return witness
     }
 

@@ -45,7 +45,7 @@ extension PartitionStore {
             throw .store(
                 .io(
                     operation: "copying the write-ahead log", path: tables.path,
-                    reason: "somebody reads the tables"))
+                    reason: "the state store is being read"))
         }
         let end = image.end
         let header = SnapshotHeader(

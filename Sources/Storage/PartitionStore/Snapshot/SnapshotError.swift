@@ -29,17 +29,17 @@ public enum SnapshotError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .store(let error): error.description
-        case .outgrown: "more was written than may be kept for a snapshot; take a new one"
-        case .busy: "a snapshot of the partition is coming in already"
-        case .older(let position): "the tables already have everything up to record \(position.rawValue)"
-        case .unknownPartition: "there is no such partition here"
+        case .outgrown: "too much data was written while the snapshot was open; take a new snapshot"
+        case .busy: "a snapshot of this partition is already being received"
+        case .older(let position): "the state store is already up to date through record \(position.rawValue)"
+        case .unknownPartition: "this node has no such partition"
         case .newerFormat(let found, let newest):
-            "the tables have format \(found), this program reads up to \(newest)"
-        case .wrongChunk(let found, let expected): "chunk \(found) came instead of chunk \(expected)"
-        case .wrongLength(let chunk): "chunk \(chunk) has another length than its place says"
-        case .wrongHash(let chunk): "chunk \(chunk), or something before it, changed on the way"
-        case .notAsAnnounced(let detail): "the tables are not what their header says: \(detail)"
-        case .ended: "the snapshot was ended"
+            "the state store has format \(found), but this program supports formats up to \(newest)"
+        case .wrongChunk(let found, let expected): "received chunk \(found), but expected chunk \(expected)"
+        case .wrongLength(let chunk): "chunk \(chunk) has the wrong length"
+        case .wrongHash(let chunk): "chunk \(chunk) or an earlier chunk was corrupted in transit"
+        case .notAsAnnounced(let detail): "the snapshot does not match its header: \(detail)"
+        case .ended: "the snapshot was closed"
         }
     }
 }

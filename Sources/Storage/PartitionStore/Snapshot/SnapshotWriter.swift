@@ -131,7 +131,8 @@ public final class SnapshotWriter: Sendable {
         let file = try StateFile(path: path, what: "the snapshot \(path)", isUnchanging: true)
         try file.check()
         guard file.applied == end else {
-            throw .damaged(what: path, detail: "its tables end at record \(file.applied.position.rawValue)")
+            throw .damaged(
+                what: path, detail: "its state store ends at record \(file.applied.position.rawValue)")
         }
     }
 }

@@ -74,7 +74,7 @@ struct ApplyQueue {
         precondition(
             position >= slots[index].committed,
             """
-            partition \(index) is to be cut after record \(position.rawValue), but record \
+            cannot truncate partition \(index) after record \(position.rawValue): record \
             \(slots[index].committed.rawValue) is committed
             """)
         slots[index].cuts.append(position)

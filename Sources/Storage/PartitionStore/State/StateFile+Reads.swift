@@ -177,7 +177,7 @@ extension StateFile {
     /// Reads columns 1 and 2.
     private func address(_ rows: Statement, of id: ActorID) throws(StoreError) -> ActorAddress {
         guard let kind = try? ActorKind(rows.text(at: 1)), let key = KeyCoding.decode(rows.blob(at: 2)) else {
-            throw .damaged(what: what, detail: "the address of actor \(id.rawValue) cannot be read")
+            throw .damaged(what: what, detail: "the address of actor \(id.rawValue) is invalid")
         }
         return ActorAddress(kind: kind, key: key)
     }

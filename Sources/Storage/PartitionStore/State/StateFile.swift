@@ -43,11 +43,11 @@ final class StateFile {
             try connection.pragma("user_version=\(version)")
             try connection.pragma("journal_mode=WAL")
         } catch {
-            throw StoreError(error, what: "the template of the tables", path: scratch)
+            throw StoreError(error, what: "the state store template", path: scratch)
         }
         defer { for suffix in ["", "-wal", "-shm"] { try? DurableFile.remove(scratch + suffix) } }
         guard let bytes = try DurableFile.read(scratch) else {
-            throw .io(operation: "reading", path: scratch, reason: "it vanished")
+            throw .io(operation: "reading", path: scratch, reason: "the file no longer exists")
         }
         return bytes
     }
@@ -68,7 +68,7 @@ final class StateFile {
                 if version > Self.version {
                     throw StoreError.newerFormat(what: what, found: version, newest: Self.version)
                 }
-                throw StoreError.damaged(what: what, detail: "it does not say how far it was applied")
+                throw StoreError.damaged(what: what, detail: "its applied log position is missing")
             }
             applied = LogEnd(
                 epoch: Epoch(rawValue: try UInt64(bitPattern: meta.integer(at: 0)).countable("its epoch")),
@@ -113,7 +113,7 @@ final class StateFile {
     func check() throws(StoreError) {
         let answer = try attempt { () throws(SQLiteError) in try connection.pragma("quick_check(1)") }
         guard answer == "ok" else {
-            throw .damaged(what: what, detail: answer ?? "SQLite's check gave no answer")
+            throw .damaged(what: what, detail: answer ?? "SQLite's integrity check returned no result")
         }
     }
 

@@ -66,7 +66,7 @@ struct TurnCoalescer {
             } else if let index {
                 changes[index].add(operation)
             } else {
-                throw .invalid("the turn at position \(position.rawValue) names no actor")
+                throw .invalid("the turn at position \(position.rawValue) has no actor")
             }
         }
     }
