@@ -35,7 +35,7 @@ extension ApusNode {
         var misfits: [RunMisfit] = []
         let text: String
         do { text = try String(contentsOf: URL(filePath: file), encoding: .utf8) } catch {
-            throw Unreadable(description: "\(file) cannot be read: \(error.localizedDescription)")
+            throw Unreadable(description: "cannot read \(file): \(error.localizedDescription)")
         }
         let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         var count = 0
@@ -43,7 +43,10 @@ extension ApusNode {
             let run: SavedRun
             do { run = try SavedRun(line: String(line)) } catch {
                 throw Unreadable(
-                    description: "line \(number + 1) of \(file) is no run as \"apus runs save\" writes it")
+                    description: """
+                        line \(number + 1) of \(file) is not a saved run; create the file with `apus \
+                        runs save`
+                        """)
             }
             count += 1
             guard try !run.hasEnded, let reason = try await Rehearsal.misfit(of: run, for: kinds) else {
@@ -59,7 +62,7 @@ extension ApusNode {
         let (count, misfits) = try await check(registry, file)
         for misfit in misfits { print(misfit) }
         // `apus runs verify` looks for it.
-        print("\(count) checked:", misfits.isEmpty ? "all go on" : "\(misfits.count) would not go on")
+        print("\(count) checked:", misfits.isEmpty ? "all compatible" : "\(misfits.count) incompatible")
         return misfits.isEmpty
     }
 }

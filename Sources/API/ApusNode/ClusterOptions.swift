@@ -8,80 +8,90 @@ struct ClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            Take part in a cluster: HOST:PORT for the other nodes, with a numeric HOST. With an empty data \
-            directory the node waits for `apus cluster init` or `join`. Environment: APUS_MESH.
+            Run as a cluster member and listen for other nodes on HOST:PORT, where HOST is an IP address. \
+            With an empty data directory, the node waits for `apus cluster init` or `apus cluster join`. \
+            Environment: APUS_MESH.
             """, valueName: "host:port"))
     var mesh: ListenAddress?
 
     @Option(
         help: ArgumentHelp(
-            "Where other nodes find the mesh, if not as in --mesh. Environment: APUS_ADVERTISE.",
+            """
+            The address that other nodes use to reach this node, if it differs from --mesh. Environment: \
+            APUS_ADVERTISE.
+            """,
             valueName: "host:port"))
     var advertise: ListenAddress?
 
     @Option(
         help: ArgumentHelp(
             """
-            The address of this machine that other nodes are dialled from, where it has several: numeric. \
+            The local IP address for outgoing connections to other nodes, on a machine that has several. \
             Environment: APUS_DIAL_FROM.
             """, valueName: "address"))
     var dialFrom: String?
 
     @Option(
         help: ArgumentHelp(
-            "Where clients find this node, if not as in --listen. Environment: APUS_ADVERTISE_CLIENTS.",
+            """
+            The address that clients use to reach this node, if it differs from --listen. Environment: \
+            APUS_ADVERTISE_CLIENTS.
+            """,
             valueName: "host:port"))
     var advertiseClients: ListenAddress?
 
     @Option(
         help: """
-            The failure domain, such as a rack: copies of one partition keep out of each other's zone. \
-            Environment: APUS_ZONE.
+            The node's failure domain, such as a rack. Replicas of a partition are placed in \
+            different zones. Environment: APUS_ZONE.
             """)
     var zone: String?
 
     @Option(
         help: ArgumentHelp(
             """
-            With an empty data directory, join the cluster of this member, named by its port for clients. \
+            If the data directory is empty, join the cluster through the member with this client address. \
             Environment: APUS_JOIN.
             """, valueName: "host:port"))
     var join: ListenAddress?
 
     @Option(
         help: ArgumentHelp(
-            "The file with the token for --join; it is waited for. Environment: APUS_TOKEN_FILE.",
+            """
+            The file that contains the join token for --join. The node waits until the file exists. \
+            Environment: APUS_TOKEN_FILE.
+            """,
             valueName: "file"))
     var tokenFile: String?
 
     @Option(
         help: ArgumentHelp(
             """
-            How much of the journal is kept for nodes that are away, in MiB: who lacks more gets whole \
-            partitions. Environment: APUS_JOURNAL_MIB. Standard: 64.
+            MiB of journal to retain for nodes that are offline (default: 64). A node that falls further \
+            behind receives full snapshots. Environment: APUS_JOURNAL_MIB.
             """, valueName: "mib"))
     var journalMib: Int?
 
     func validate() throws {
         if let text = ServeCommand.environment("APUS_JOURNAL_MIB"), Int(text) == nil {
-            throw ValidationError("APUS_JOURNAL_MIB is \"\(text)\", needed is a number")
+            throw ValidationError("APUS_JOURNAL_MIB is \"\(text)\"; expected a number")
         }
         guard journalMibs.map({ 1...65_536 ~= $0 }) ?? true else {
-            throw ValidationError("--journal-mib must be 1 to 65536")
+            throw ValidationError("--journal-mib must be between 1 and 65536")
         }
         for name in ["APUS_MESH", "APUS_ADVERTISE", "APUS_ADVERTISE_CLIENTS", "APUS_JOIN"] {
             if let text = ServeCommand.environment(name), ListenAddress(argument: text) == nil {
-                throw ValidationError("\(name) is \"\(text)\", needed is HOST:PORT")
+                throw ValidationError("\(name) is \"\(text)\"; expected HOST:PORT")
             }
         }
         guard let configuration else {
             guard advertise == nil, dialFrom == nil, advertiseClients == nil, zone == nil, join == nil,
                 tokenFile == nil, journalMib == nil
-            else { throw ValidationError("a node takes part in a cluster with --mesh HOST:PORT only") }
+            else { throw ValidationError("cluster options require --mesh HOST:PORT") }
             return
         }
         guard (seed == nil) == (file == nil) else {
-            throw ValidationError("--join and --token-file go together")
+            throw ValidationError("--join and --token-file must be used together")
         }
         if let objection = configuration.objection { throw ValidationError(objection) }
     }

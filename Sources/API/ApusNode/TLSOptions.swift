@@ -5,21 +5,24 @@ import ClientGateway
 struct TLSOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "HOST:PORT for clients with TLS, beside --listen. Environment: APUS_LISTEN_TLS.",
+            """
+            The HOST:PORT to listen on for TLS clients, in addition to --listen. Environment: \
+            APUS_LISTEN_TLS.
+            """,
             valueName: "host:port"))
     var listenTls: ListenAddress?
 
     @Option(
         help: ArgumentHelp(
             """
-            A PEM file with the node's certificate and those that lead to its authority; read again when it \
-            changes. Environment: APUS_TLS_CERTIFICATE.
+            A PEM file with the node's certificate chain. It is reloaded when it changes. Environment: \
+            APUS_TLS_CERTIFICATE.
             """, valueName: "file"))
     var tlsCertificate: String?
 
     @Option(
         help: ArgumentHelp(
-            "A PEM file with its private key. Environment: APUS_TLS_KEY.", valueName: "file"))
+            "A PEM file with the certificate's private key. Environment: APUS_TLS_KEY.", valueName: "file"))
     var tlsKey: String?
 
     private var address: ListenAddress? {
@@ -28,7 +31,7 @@ struct TLSOptions: ParsableArguments {
                 return listenTls
             }
             guard let address = ListenAddress(argument: text) else {
-                throw ValidationError("APUS_LISTEN_TLS is \"\(text)\", needed is HOST:PORT")
+                throw ValidationError("APUS_LISTEN_TLS is \"\(text)\"; expected HOST:PORT")
             }
             return address
         }
@@ -39,7 +42,7 @@ struct TLSOptions: ParsableArguments {
     func validate() throws {
         let isWanted = try address != nil
         guard isWanted == (certificate != nil), isWanted == (key != nil) else {
-            throw ValidationError("--listen-tls, --tls-certificate and --tls-key need one another")
+            throw ValidationError("--listen-tls, --tls-certificate and --tls-key must be used together")
         }
     }
 

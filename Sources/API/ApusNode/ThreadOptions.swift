@@ -7,26 +7,27 @@ import NodeAssembly
 struct ThreadOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            """
-            How many threads run actors; as many as there are processors if it is left out. Environment: \
-            APUS_SHARDS.
-            """, valueName: "number"))
+            "The number of threads that run actors (default: one per processor). Environment: APUS_SHARDS.",
+            valueName: "number"))
     var shards: Int?
 
     @Option(
         help: ArgumentHelp(
             """
-            How many threads serve clients; half as many as there are processors if it is left out. \
-            Environment: APUS_CLIENT_THREADS.
+            The number of threads that serve clients (default: half the processors). Environment: \
+            APUS_CLIENT_THREADS.
             """, valueName: "number"))
     var clientThreads: Int?
 
-    @Flag(help: "Threads of a node alone sleep during each commit: less processor time, more latency.")
+    @Flag(
+        help: "On a single node, let threads sleep during each commit. This uses less CPU but adds latency.")
     var noPolling = false
 
     private static func number(_ flag: Int?, _ name: String) throws -> Int? {
         guard let number = try ServeCommand.number(flag, name) else { return nil }
-        guard 1...256 ~= number else { throw ValidationError("threads are 1 to 256, not \(number)") }
+        guard 1...256 ~= number else {
+            throw ValidationError("the thread count must be between 1 and 256, not \(number)")
+        }
         return number
     }
 

@@ -21,14 +21,18 @@ extension ActorError {
 
     static let noMap = ActorError(
         "unavailable",
-        "this node has not heard from the control plane yet: wait, or ask another node; if this lasts, a "
-            + "majority of the voters cannot be reached", group: "cluster")
+        """
+        this node has not reached the control plane yet; wait or use another node, and if this persists, \
+        check that a majority of the voters is running
+        """, group: "cluster")
 
     /// Every command can be repeated: it names what it expects, or says the same twice.
     static let unknownOutcome = ActorError(
         "unavailable",
-        "no answer from the control plane: whether the command was carried out is not known; look at the "
-            + "cluster and repeat it if it is still wanted", group: "cluster")
+        """
+        the control plane did not respond, so the command may or may not have been applied; check `apus \
+        status` before you retry
+        """, group: "cluster")
 
     init(_ error: MembershipError) {
         switch error {

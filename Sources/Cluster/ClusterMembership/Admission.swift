@@ -62,11 +62,13 @@ struct Admission: Sendable {
 
     private static func sentence(_ error: WireError) -> String {
         guard case .version(_, let found, let newest) = error else {
-            return "the join request cannot be read (\(error)): use the program's version of the cluster"
+            return "cannot decode the join request (\(error)); run the same release as the cluster"
         }
         return found > newest
-            ? "the new node's program is newer than this member's: start the version that the cluster runs, "
-                + "or upgrade the cluster first"
+            ? """
+            the joining node runs a newer release than this member; run the cluster's release, or \
+            upgrade the cluster first
+            """
             : "\(PlacementCore.Refusal.oldProgram)"
     }
 
@@ -84,7 +86,7 @@ struct Admission: Sendable {
         case .registered(let life): return life.node
         case .refused(.full):
             throw .notAdmitted(
-                "the cluster has \(ClusterMap.nodesMax) nodes, as many as it may have: remove one first")
+                "the cluster has reached the limit of \(ClusterMap.nodesMax) nodes; remove a node first")
         case .refused(let refusal): throw .notAdmitted("\(refusal)")
         case .accepted, nil: throw .unknownOutcome
         }
@@ -126,11 +128,14 @@ struct Admission: Sendable {
             let place = first.map { ", node 1 at \($0.profile.clientAddress)" } ?? ""
             let advice =
                 first?.isUp == false || first == nil
-                ? "start it, or let another node take over with its saved key (docs/operating/backup.md)"
-                : "ask that one"
+                ? """
+                start that node, or give its saved authority key to another node \
+                (docs/operating/backup.md)
+                """
+                : "send the command to that node"
             return ActorError(
                 "not_founder",
-                "join tokens are kept by the node that founded the cluster\(place): \(advice)",
+                "join tokens are managed by the node that bootstrapped the cluster\(place): \(advice)",
                 group: "cluster")
         }
     }

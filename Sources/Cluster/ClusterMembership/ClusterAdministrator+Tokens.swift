@@ -16,8 +16,10 @@ extension ClusterAdministrator {
         let uses = wanted.uses ?? Self.tokenUsesStandard
         guard 1...Self.tokenSecondsMax ~= seconds, 1...TokenBook.usesMax ~= uses else {
             throw .invalidCommand(
-                "a join token is good for 1 to \(Self.tokenSecondsMax) seconds, and for 1 to "
-                    + "\(TokenBook.usesMax) nodes")
+                """
+                a join token must be valid for 1 to \(Self.tokenSecondsMax) seconds and for 1 to \
+                \(TokenBook.usesMax) nodes
+                """)
         }
         let (token, entry) = try await admission.createToken(
             validFor: .seconds(seconds), uses: uses, at: now)
@@ -36,10 +38,10 @@ extension ClusterAdministrator {
     ) async throws(ActorError) -> DoneDocument {
         guard let bytes = Self.bytes(hex: id), try await admission.revoke(bytes) else {
             throw ActorError(
-                "unknown_token", "there is no such join token: see `apus cluster token list`",
+                "unknown_token", "unknown join token; see `apus cluster token list`",
                 group: "cluster")
         }
-        return DoneDocument(message: "the join token lets nobody in any more")
+        return DoneDocument(message: "join token revoked")
     }
 
     private static func document(_ entry: TokenBook.Entry) -> TokensDocument.Token {
@@ -80,8 +82,8 @@ extension ClusterAdministrator {
                 default: nil
                 }
             throw .invalidCommand(
-                field.map { "the member \"\($0)\" of the request is absent or has another form" }
-                    ?? "the request is not the JSON that this command takes")
+                field.map { "member \"\($0)\" of the request is missing or malformed" }
+                    ?? "the request body is not valid JSON for this command")
         }
     }
 }

@@ -13,24 +13,26 @@ extension MapCommands {
             guard node.isDraining != drains else {
                 return .done(
                     drains
-                        ? "node \(id.rawValue) is being emptied already"
-                        : "node \(id.rawValue) is not being emptied")
+                        ? "node \(id.rawValue) is already draining"
+                        : "node \(id.rawValue) is not draining")
             }
             guard drains else {
-                return .propose(.drain(id, node.incarnation, false), "node \(id.rawValue) takes part again")
+                return .propose(
+                    .drain(id, node.incarnation, false), "node \(id.rawValue) is no longer draining")
             }
             let others = map.nodes.count {
                 $0.id != id && $0.isUp && !$0.isDraining && $0.profile.weight > 0
             }
             guard others >= map.settings.replicationFactor else {
                 throw .refused(
-                    "without node \(id.rawValue) there are \(others) nodes for "
-                        + "\(map.settings.replicationFactor) copies of each partition: let another node join "
-                        + "first")
+                    """
+                    draining node \(id.rawValue) would leave \(others) nodes for \
+                    \(map.settings.replicationFactor) replicas of each partition; add a node first
+                    """)
             }
             return .propose(
                 .drain(id, node.incarnation, true),
-                "node \(id.rawValue) is being emptied: others take over what it has")
+                "node \(id.rawValue) is draining; its partitions are moving to other nodes")
         }
     }
 
@@ -42,15 +44,16 @@ extension MapCommands {
             let held = map.partitions.count { $0.holds(id) || $0.targets.contains(id) }
             guard held == 0 else {
                 throw .refused(
-                    "node \(id.rawValue) has or is to get copies of \(held) partitions: empty it with `apus "
-                        + "cluster drain \(id.rawValue)` first")
+                    """
+                    node \(id.rawValue) holds or is assigned replicas of \(held) partitions; run `apus \
+                    cluster drain \(id.rawValue)` first
+                    """)
             }
             guard !map.voters.holds(id) else {
                 throw .refused(
-                    "node \(id.rawValue) votes in the control plane: empty it with `apus cluster drain "
-                        + "\(id.rawValue)` first")
+                    "node \(id.rawValue) is a voter; run `apus cluster drain \(id.rawValue)` first")
             }
-            return .propose(.leave(id, node.incarnation), "the cluster has forgotten node \(id.rawValue)")
+            return .propose(.leave(id, node.incarnation), "node \(id.rawValue) was removed from the cluster")
         }
     }
 }

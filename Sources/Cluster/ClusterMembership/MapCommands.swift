@@ -28,12 +28,14 @@ struct MapCommands: Sendable {
         return try await change { (map) throws(ActorError) in
             guard let node = map[id] else { throw Self.unknown(id) }
             guard node.liveness != .down else {
-                return .done("node \(id.rawValue) is declared down already")
+                return .done("node \(id.rawValue) is already declared down")
             }
             guard map.voters.voters != [node.replica] || wanted.onlyVoter == true else {
                 throw .refused(
-                    "node \(id.rawValue) is the only voter, and answers: declared down, it has to be started "
-                        + "again before anybody can change the cluster; say --only-voter if you want that")
+                    """
+                    node \(id.rawValue) is the only voter and is still responding; if you declare it \
+                    down, the cluster cannot change until it restarts; pass --only-voter to confirm
+                    """)
             }
             let offline = map.partitions.count { partition in
                 partition.inSync.contains(node.replica)
@@ -41,9 +43,12 @@ struct MapCommands: Sendable {
             }
             let consequence =
                 offline == 0
-                ? "others take over what it owned"
-                : "of \(offline) partitions no other copy in sync is up: they wait for one, or for `apus "
-                    + "cluster promote PARTITION NODE --accept-data-loss`"
+                ? "other nodes will take over its partitions"
+                : """
+                \(offline) partitions have no other live in-sync replica and are unavailable \
+                until one returns or you run `apus cluster promote PARTITION NODE \
+                --accept-data-loss`
+                """
             return .propose(
                 .nodeDown(id, node.incarnation, .operator),
                 "node \(id.rawValue) is declared down: \(consequence)")
@@ -57,22 +62,24 @@ struct MapCommands: Sendable {
             guard let partition = map[id] else { throw Self.unknown(id, in: map) }
             guard let node = map[target] else { throw Self.unknown(target) }
             if partition.owner == node.life {
-                return .done("node \(target.rawValue) owns partition \(id.rawValue) already")
+                return .done("node \(target.rawValue) already owns partition \(id.rawValue)")
             }
-            let sentence = "partition \(id.rawValue) belongs to node \(target.rawValue) now"
+            let sentence = "node \(target.rawValue) now owns partition \(id.rawValue)"
             if partition.inSync.contains(node.replica), let command = map.promotion(of: id, to: node.life) {
                 return .propose(command, sentence)
             }
             guard wanted.acceptDataLoss == true else {
                 let members = partition.inSync.map { "\($0.node.rawValue)" }.joined(separator: ", ")
                 throw .refused(
-                    "node \(target.rawValue) has no copy of partition \(id.rawValue) in sync, so it may lack "
-                        + "acknowledged records: choose one of \(members); only if none of these will ever "
-                        + "come back, repeat the command with --accept-data-loss")
+                    """
+                    node \(target.rawValue) has no in-sync replica of partition \(id.rawValue) and may be \
+                    missing acknowledged records; choose one of \(members), or, if none of them will ever \
+                    return, repeat the command with --accept-data-loss
+                    """)
             }
             return .propose(
                 .forcePromote(id, partition.revision, to: node.life, acceptsDataLoss: true),
-                "\(sentence); acknowledged records that it did not have are lost")
+                "\(sentence); any acknowledged records that it was missing are lost")
         }
     }
 
@@ -84,28 +91,38 @@ struct MapCommands: Sendable {
             guard let partition = map[id] else { throw Self.unknown(id, in: map) }
             guard targets.count == Set(targets).count, targets.count == map.settings.replicationFactor else {
                 throw .invalidCommand(
-                    "name \(map.settings.replicationFactor) different nodes, as many as the replication "
-                        + "factor says, the wanted owner first")
+                    """
+                    specify \(map.settings.replicationFactor) different nodes (the replication factor), \
+                    with the intended owner first
+                    """)
             }
             for target in targets {
                 guard let node = map[target] else { throw Self.unknown(target) }
                 guard node.isUp, !node.isDraining else {
                     throw .refused(
-                        "node \(target.rawValue) is \(node.isUp ? "draining" : "not up"): choose another one "
-                            + "from `apus cluster nodes`")
+                        """
+                        node \(target.rawValue) is \(node.isUp ? "draining" : "not up"); choose another \
+                        node from `apus cluster nodes`
+                        """)
                 }
                 guard node.profile.weight > 0 || partition.inSync.contains(node.replica) else {
                     throw .refused(
-                        "node \(target.rawValue) has weight 0, it holds no partitions: choose another one")
+                        """
+                        node \(target.rawValue) has weight 0 and cannot hold partitions; choose another \
+                        node
+                        """)
                 }
             }
             let names = targets.map { "\($0.rawValue)" }.joined(separator: ", ")
             if partition.targets == targets {
-                return .done("the copies of partition \(id.rawValue) are meant to be on \(names) already")
+                return .done("the replicas of partition \(id.rawValue) are already assigned to \(names)")
             }
             return .propose(
                 .setTargets([TargetAssignment(partition: id, nodes: targets)], map.version),
-                "the copies of partition \(id.rawValue) go to \(names); see `apus cluster partitions`")
+                """
+                the replicas of partition \(id.rawValue) are moving to \(names); see `apus cluster \
+                partitions`
+                """)
         }
     }
 
@@ -144,14 +161,17 @@ struct MapCommands: Sendable {
 
     static func unknown(_ node: NodeID) -> ActorError {
         ActorError(
-            "unknown_node", "the cluster has no node \(node.rawValue): see `apus cluster nodes`",
+            "unknown_node", "the cluster has no node \(node.rawValue); see `apus cluster nodes`",
             group: "cluster")
     }
 
     private static func unknown(_ partition: PartitionID, in map: ClusterMap) -> ActorError {
         ActorError(
             "unknown_partition",
-            "there is no partition \(partition.rawValue): they are 0 to \(map.partitions.count - 1)",
+            """
+            partition \(partition.rawValue) does not exist; partitions are numbered 0 to \
+            \(map.partitions.count - 1)
+            """,
             group: "cluster")
     }
 }

@@ -39,8 +39,11 @@ extension MemberDirectory {
             guard let ring = restored?.ring ?? HashRing(partitionCount: founding.partitions, seed: seed)
             else {
                 throw .invalid(
-                    "\(founding.partitions) partitions are not a power of two from 1 to 65536: choose 256 "
-                        + "for up to about 16 nodes, 1024 for 64, 4096 for 256; it cannot be changed later")
+                    """
+                    the partition count must be a power of two from 1 to 65536, not \
+                    \(founding.partitions); choose 256 for up to about 16 nodes, 1024 for 64 or 4096 for \
+                    256 (it cannot be changed later)
+                    """)
             }
             let files = MemberFiles(path)
             let store = try files.beginDraft()
@@ -65,18 +68,23 @@ extension MemberDirectory {
     }
 
     static let settingsSentence =
-        "these settings cannot be: the replication factor is 1 to \(ClusterSettings.replicationFactorMax), "
-        + "the least copies in sync 1 up to that, and the voters are 1, 3 or 5"
+        """
+        invalid cluster settings: the replication factor must be 1 to \
+        \(ClusterSettings.replicationFactorMax), the minimum number of in-sync replicas must be from 1 to \
+        the replication factor, and the number of voters must be 1, 3 or 5
+        """
 
     /// The node's address on the mesh, if everything that it says of itself is in order.
     static func checked(_ profile: NodeProfile) throws(MembershipError) -> MeshAddress {
         guard profile.isValid else {
-            throw .invalid("an address or the zone is over \(NodeProfile.textBytesMax) bytes")
+            throw .invalid("an address or the zone exceeds the limit of \(NodeProfile.textBytesMax) bytes")
         }
         guard let address = MeshAddress(profile.meshAddress) else {
             throw .invalid(
-                "\"\(profile.meshAddress)\" is not HOST:PORT: say with --advertise where other nodes find "
-                    + "this one")
+                """
+                "\(profile.meshAddress)" is not a valid HOST:PORT; set this node's address with \
+                --advertise
+                """)
         }
         return address
     }

@@ -43,8 +43,10 @@ extension MemberDirectory {
         let restored = try stored { () throws(StoreError) in try RestoredTables(directory: path).origin() }
         guard restored == nil else {
             throw .invalid(
-                "this node has a backup to restore, which only a new cluster can take: found it here with "
-                    + "`apus cluster init`, and let the others join")
+                """
+                this node has a backup to restore, which requires a new cluster; run `apus cluster init` \
+                on this node, then join the other nodes
+                """)
         }
         try occupy()
         defer { vacate() }
@@ -84,7 +86,8 @@ extension MemberDirectory {
         } catch { throw .seed(seed, reason: Self.printable("\(error)")) }
         guard reply.status == 200 else {
             guard let failure = try? JSONDecoder().decode(ErrorDocument.self, from: Data(reply.body)) else {
-                throw .seed(seed, reason: "it answered with status \(reply.status), like no Apus node")
+                throw .seed(
+                    seed, reason: "it returned status \(reply.status) and does not appear to be an Apus node")
             }
             let sentence = Self.printable(failure.error.message)
             guard reply.status < 500, reply.status != 429 else { throw .unavailable(seed, reason: sentence) }
@@ -92,9 +95,9 @@ extension MemberDirectory {
         }
         guard let body = try? JSONDecoder().decode(ClusterRequest.Admission.self, from: Data(reply.body)),
             let data = Data(base64Encoded: body.data)
-        else { throw .seed(seed, reason: "its answer cannot be read") }
+        else { throw .seed(seed, reason: "its response is malformed") }
         do throws(WireError) { return try JoinAnswer(decoding: Array(data)) } catch {
-            throw .seed(seed, reason: "its answer cannot be read: \(error)")
+            throw .seed(seed, reason: "its response is malformed: \(error)")
         }
     }
 
@@ -107,10 +110,11 @@ extension MemberDirectory {
         }
         let admission: AdmissionDetails
         do throws(WireError) { admission = try AdmissionDetails.decode(answer.details) } catch {
-            throw .refused("the member's answer cannot be read: \(error)")
+            throw .refused("cannot decode the member's response: \(error)")
         }
         guard admission.constants.cluster == credentials.identity.cluster, !admission.peers.isEmpty else {
-            throw .refused("the member's answer contradicts itself: use a member of the same version")
+            throw .refused(
+                "the member's response is inconsistent; join through a member that runs the same release")
         }
         return (credentials, admission)
     }

@@ -110,8 +110,10 @@ extension ClusterMap {
         let settled = nodes.filter { $0.isUp && now > $0.since + Self.choosing }
         guard voters.voters.count == 1, settled.count > 1, let voter = voters.voters.first else { return nil }
         return
-            "node \(voter.node.rawValue) is the only voter: while it is away, nothing can be taken over. "
-            + "With three nodes, the loss of any one is survived"
+            """
+            node \(voter.node.rawValue) is the only voter, so failover is impossible while it is down. A \
+            cluster of three nodes survives the loss of any one
+            """
     }
 
     /// The voters, and where their meshes listen.

@@ -36,30 +36,47 @@ public enum MembershipError: Error, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .member(let cluster, let node):
-            "this node is node \(node.rawValue) of cluster \(cluster) already: nothing is to be done; for "
-                + "another cluster, start it with an empty data directory"
+            """
+            this node is already node \(node.rawValue) of cluster \(cluster); to use it in another \
+            cluster, start it with an empty data directory
+            """
         case .inUse(let directory, let what):
-            "\(directory) holds \(what): start with an empty data directory (--data), nothing was changed "
-                + "in this one"
-        case .busy: "this node is being made a member already: wait, and look at `apus cluster nodes`"
+            """
+            \(directory) contains \(what); start with an empty data directory (--data); this directory \
+            was not changed
+            """
+        case .busy:
+            """
+            this node is already bootstrapping or joining a cluster; wait, then check `apus cluster \
+            nodes`
+            """
         case .invalid(let reason): reason
         case .damaged(let path, let detail):
-            "\(path) is damaged (\(detail)): if the disk is sound restore this one file, else start with an "
-                + "empty data directory and let the node join anew"
+            """
+            \(path) is damaged (\(detail)); if the disk is healthy, restore this file; otherwise start \
+            with an empty data directory and join again
+            """
         case .otherCertificate(let path, let certificate, let own):
-            "\(path) was issued to node \(certificate.node.rawValue) of cluster \(certificate.cluster), and "
-                + "the directory is that of node \(own.node.rawValue) of cluster \(own.cluster): give it "
-                + "back its own file, or start with an empty data directory and let the node join anew"
+            """
+            \(path) was issued to node \(certificate.node.rawValue) of cluster \(certificate.cluster), \
+            but the directory belongs to node \(own.node.rawValue) of cluster \(own.cluster); restore the \
+            original file, or start with an empty data directory and join again
+            """
         case .newerFormat(let path, let found, let newest):
-            "\(path) has format \(found), this program reads up to \(newest): start the newer version"
+            """
+            \(path) has format \(found), but this program supports formats up to \(newest); run the newer \
+            release
+            """
         case .file(let operation, let path, let reason):
             "\(operation) \(path) failed: \(reason); check the disk and the permissions"
         case .refused(let reason): reason
         case .seed(let seed, let reason):
-            "the member at \(seed) gave no answer (\(reason)): check the address, it is that of the port for "
-                + "clients, and whether the node runs"
+            """
+            no valid response from the member at \(seed) (\(reason)); check that the node is running and \
+            that this is its client address
+            """
         case .unavailable(let seed, let reason):
-            "the member at \(seed) cannot let this node in now (\(reason)): try again"
+            "the member at \(seed) cannot admit this node now (\(reason)); try again"
         case .certificate(let error): "\(error)"
         case .store(let error): "\(error)"
         case .consensus(let error): "\(error)"

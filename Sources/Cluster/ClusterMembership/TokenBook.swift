@@ -30,17 +30,22 @@ package struct TokenBook: Hashable, Sendable {
         package var description: String {
             switch self {
             case .unknown:
-                "the join token is not known here: it was revoked, expired long ago, or belongs to another "
-                    + "cluster; make a new one with `apus cluster token` at the member that founded the "
-                    + "cluster"
+                """
+                unknown join token: it was revoked, has expired, or belongs to another cluster; create a \
+                new one with `apus cluster token` on the node that bootstrapped the cluster
+                """
             case .expired:
-                "the join token has expired: make a new one with `apus cluster token`, and compare the clocks"
+                """
+                the join token has expired; create a new one with `apus cluster token`, and check the \
+                nodes' clocks
+                """
             case .usedUp:
-                "the join token has let in as many nodes as it was made for: make a new one with `apus "
-                    + "cluster token`"
+                "the join token has no uses left; create a new one with `apus cluster token`"
             case .full:
-                "there are \(TokenBook.tokensMax) join tokens already: revoke one with `apus cluster token "
-                    + "revoke`, or wait until one expires"
+                """
+                the limit of \(TokenBook.tokensMax) join tokens is reached; revoke one with `apus cluster \
+                token revoke`, or wait for one to expire
+                """
             }
         }
     }

@@ -37,7 +37,7 @@ public struct UnattendedJoin: Sendable {
             } catch {
                 if case .member = error { return }
                 guard error.isTemporary, attempt < Self.attemptsMax else { throw error }
-                say("not joined yet, attempt \(attempt) of \(Self.attemptsMax): \(error)")
+                say("could not join, attempt \(attempt) of \(Self.attemptsMax): \(error)")
             }
             try await sleep(Self.pause)
         }
@@ -60,7 +60,7 @@ public struct UnattendedJoin: Sendable {
                 }
             }
             if look % Self.looksPerLine == 0 {
-                say("waiting for the join token in \(tokenFile): `apus cluster token` makes one")
+                say("waiting for the join token in \(tokenFile); create one with `apus cluster token`")
             }
             try await sleep(Self.pause)
         }

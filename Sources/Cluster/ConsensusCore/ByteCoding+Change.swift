@@ -28,7 +28,7 @@ extension ByteReader {
         case 1: return .addLearner(member)
         case 2: return .promote(member)
         case 3: return .remove(member)
-        default: throw .unknown(what: "change of members", value: UInt64(tag))
+        default: throw .unknown(what: "membership change", value: UInt64(tag))
         }
     }
 

@@ -74,7 +74,7 @@ struct Persistence: Sendable {
 
     mutating func complete(_ number: UInt64) {
         // A driver that reports a write which was never asked for has mixed up its replicas.
-        precondition(number <= issued, "write \(number) was reported, \(issued) were asked for")
+        precondition(number <= issued, "write \(number) was reported, but only \(issued) were requested")
         completed = max(completed, number)
         while let first = inFlight.first, first.number <= number {
             durable = first.last

@@ -52,7 +52,7 @@ final class ConsensusDatabase {
         }
         guard mode == "wal" else {
             throw .io(
-                operation: "turning on the write-ahead log", path: path,
+                operation: "enabling the write-ahead log", path: path,
                 reason: "the file system does not support it")
         }
         guard version == Self.format else {
@@ -125,7 +125,7 @@ final class ConsensusDatabase {
         } catch {
             throw ConsensusStoreError(error, path: path)
         }
-        guard answer == "ok" else { throw damage(answer ?? "SQLite's check gave no answer") }
+        guard answer == "ok" else { throw damage(answer ?? "SQLite's integrity check returned no result") }
     }
 
     func readSeal() throws(ConsensusStoreError) -> Seal {
@@ -149,10 +149,10 @@ final class ConsensusDatabase {
             write.entries.append((index, record))
         }
         guard XXH64.hash(hardState) == seal.hardStateHash else {
-            throw damage("the hard state is not the last one")
+            throw damage("the hard state is outdated")
         }
         guard !misplaced, XXH64.hash(snapshot) == seal.snapshotHash else {
-            throw damage("the snapshot is not the last one")
+            throw damage("the snapshot is outdated")
         }
         var state = Raft.PersistentState()
         state.hardState = try decode("the hard state") { () throws(WireError) in try .decode(hardState) }
@@ -160,7 +160,7 @@ final class ConsensusDatabase {
         for (index, record) in write.entries {
             let entry = try decode("entry \(index)") { () throws(WireError) in try Raft.Entry.decode(record) }
             guard entry.index == index else {
-                throw damage("the entry \(index) says that it is \(entry.index)")
+                throw damage("entry \(index) has the index \(entry.index)")
             }
             state.entries.append(entry)
         }
@@ -178,7 +178,7 @@ final class ConsensusDatabase {
         try ledger.apply(write)
         guard ledger.seal == seal else {
             throw damage(
-                "\(state.entries.count) entries are there, not the \(seal.entryCount) that were written")
+                "found \(state.entries.count) entries, but \(seal.entryCount) were written")
         }
         return (state, ledger)
     }

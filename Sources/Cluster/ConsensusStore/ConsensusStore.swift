@@ -55,7 +55,10 @@ public final class ConsensusStore {
         guard seal == witnessed || seal.sequence == witnessed.sequence + 1 else {
             throw .damaged(
                 path: path,
-                detail: "it ends with transaction \(seal.sequence), its witness with \(witnessed.sequence)")
+                detail: """
+                    it ends at transaction \(seal.sequence), but its witness file ends at \
+                    \(witnessed.sequence)
+                    """)
         }
         let (state, ledger) = try database.readState(seal)
         guard seal.replica == replica, witnessed.replica == replica else {

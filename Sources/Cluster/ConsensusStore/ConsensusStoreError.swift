@@ -24,23 +24,24 @@ public enum ConsensusStoreError: Error, Hashable, Sendable, CustomStringConverti
     public var description: String {
         switch self {
         case .locked(let path):
-            "\(path) is in use by another process; stop that one first"
+            "\(path) is in use by another process; stop that process first"
         case .readOnly(let path):
-            "\(path) cannot be written; give this user write permission or mount the volume writable"
+            "cannot write to \(path); give this user write permission or mount the volume read-write"
         case .full(let path):
-            "there is no room left for \(path); free or add disk space and start again, nothing promised was "
-                + "lost"
+            "no disk space left for \(path); free or add space and restart (no acknowledged data was lost)"
         case .damaged(let path, let detail):
-            "\(path) is damaged (\(detail)); this voter may have forgotten a vote: remove it from the voters "
-                + "and let it join again with an empty disk"
+            """
+            \(path) is damaged (\(detail)); this voter may have lost a vote: remove it from the cluster \
+            and join it again with an empty data directory
+            """
         case .foreign(let path, let owner):
-            "\(path) belongs to the replica \(owner); a replica's files must not be copied to another one"
+            "\(path) belongs to replica \(owner); do not copy files between nodes"
         case .newerFormat(let path, let detail):
-            "\(path) was written by a newer program (\(detail)); start that one"
+            "\(path) was written by a newer release (\(detail)); run that release"
         case .contradiction(let index):
-            "the entry \(index) does not continue the stored log; this is a fault of the program, report it"
+            "entry \(index) does not follow the stored log; this is a bug in Apus, please report it"
         case .io(let operation, let path, let reason):
-            "\(operation) failed for \(path): \(reason); check the disk and the system's log, then restart"
+            "\(operation) failed for \(path): \(reason); check the disk and the system log, then restart"
         }
     }
 

@@ -126,7 +126,7 @@ extension ByteReader {
     fileprivate mutating func rumour() throws(WireError) -> Rumour {
         let rawState = try byte()
         guard let state = MemberState(rawValue: rawState) else {
-            throw .unknown(what: "state of a member", value: UInt64(rawState))
+            throw .unknown(what: "member state", value: UInt64(rawState))
         }
         let node = try node()
         let incarnation = try incarnation()

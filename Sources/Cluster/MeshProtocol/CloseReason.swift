@@ -24,16 +24,16 @@ public enum CloseReason: Hashable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
-        case .refused(let refusal): "refused: \(refusal)"
+        case .refused(let refusal): "rejected: \(refusal)"
         case .refusedByPeer(let refusal): "the peer closed: \(refusal)"
-        case .malformed(let reason): "the peer broke the protocol: \(reason)"
-        case .connectTimedOut: "no connection within the deadline"
-        case .handshakeTimedOut: "the handshake was not completed within the deadline"
-        case .noPong: "the peer was silent and did not answer a ping"
-        case .notReading: "the peer does not read what is sent to it"
-        case .farewellTimedOut: "the peer did not close after a farewell"
+        case .malformed(let reason): "protocol violation by the peer: \(reason)"
+        case .connectTimedOut: "the connection attempt timed out"
+        case .handshakeTimedOut: "the handshake timed out"
+        case .noPong: "the peer did not respond to a ping"
+        case .notReading: "the peer is not reading"
+        case .farewellTimedOut: "the peer did not close the connection after a close frame"
         case .peerClosed(let insideFrame):
-            insideFrame ? "the peer closed inside a frame" : "the peer closed"
+            insideFrame ? "the peer closed in the middle of a frame" : "the peer closed"
         case .transport(let sentence), .security(let sentence): sentence
         case .requested: "closed by this node"
         }

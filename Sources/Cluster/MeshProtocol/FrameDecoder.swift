@@ -9,13 +9,13 @@ public enum FrameError: Error, Hashable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
-        case .tooLong(let bytes, let limit): "a frame announces \(bytes) bytes, the limit is \(limit)"
+        case .tooLong(let bytes, let limit): "a frame has length \(bytes), but the limit is \(limit)"
         case .unknownLane(let lane): "a frame is for lane \(lane), which does not exist"
         case .wrongLane(let lane, let expected):
-            "a frame for lane \(lane) came on a connection of lane \(expected)"
-        case .unknownFlags(let flags): "a frame has the unknown flags \(flags)"
+            "a frame for lane \(lane) arrived on a connection for lane \(expected)"
+        case .unknownFlags(let flags): "a frame has unknown flags \(flags)"
         case .checksum(let kind):
-            "the checksum of a frame of kind \(kind.rawValue) does not fit: the bytes are damaged"
+            "the checksum of a frame of kind \(kind.rawValue) does not match: the data is damaged"
         }
     }
 }

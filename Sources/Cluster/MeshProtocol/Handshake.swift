@@ -78,7 +78,7 @@ public struct Handshake: Sendable {
                 return .refuse(.malformed("accept must follow hello, not kind \(frame.kind.rawValue)"))
             }
             return accept(frame, peer, directory, isDuplicate)
-        case .done: return .refuse(.malformed("the handshake is over"))
+        case .done: return .refuse(.malformed("the handshake is already complete"))
         }
     }
 
@@ -87,7 +87,7 @@ public struct Handshake: Sendable {
     ) -> Outcome {
         let hello: Hello
         do { hello = try Hello(decoding: frame.payload) } catch {
-            return .refuse(.malformed("hello cannot be read: \(error)"))
+            return .refuse(.malformed("cannot decode hello: \(error)"))
         }
         let theirs = hello.identity
         if let refusal = objection(to: theirs, directory) { return .refuse(refusal) }
@@ -100,7 +100,7 @@ public struct Handshake: Sendable {
         self.peer = peer
         switch role {
         case .dialler(let lane, let expected):
-            guard hello.lane == lane else { return .refuse(.malformed("the answer is for another lane")) }
+            guard hello.lane == lane else { return .refuse(.malformed("the response is for another lane")) }
             if let expected, expected != peer.node {
                 return .refuse(.unexpectedNode(expected, found: peer.node))
             }
@@ -118,7 +118,7 @@ public struct Handshake: Sendable {
     ) -> Outcome {
         var reader = ByteReader(frame.payload)
         guard let version = try? reader.fixed(UInt32.self), version == peer.version else {
-            return .refuse(.malformed("the two sides do not agree on a version"))
+            return .refuse(.malformed("the nodes have no protocol version in common"))
         }
         // While this handshake went on, another connection may have brought news about the peer.
         if let refusal = staleness(peer.node, peer.store, peer.incarnation, directory) {
@@ -132,7 +132,7 @@ public struct Handshake: Sendable {
 
     private func farewell(_ frame: Frame) -> Outcome {
         do { return .refused(try Refusal(decoding: frame.payload)) } catch {
-            return .refused(.malformed("the peer's farewell cannot be read: \(error)"))
+            return .refused(.malformed("cannot decode the peer's close frame: \(error)"))
         }
     }
 

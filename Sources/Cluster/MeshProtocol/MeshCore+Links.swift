@@ -39,7 +39,7 @@ extension MeshCore {
         case .ping: push(Frame(.pong), on: id, now)
         case .pong: if links[id]?.doubt == .asked { links[id]?.doubt = .answered(at: now) }
         case .farewell:
-            let refusal = (try? Refusal(decoding: frame.payload)) ?? .malformed("an unreadable farewell")
+            let refusal = (try? Refusal(decoding: frame.payload)) ?? .malformed("a malformed close frame")
             forget(id, .refusedByPeer(refusal))
         default:
             let sentence = "a frame of kind \(frame.kind.rawValue) after the handshake"

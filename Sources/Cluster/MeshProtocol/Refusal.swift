@@ -82,42 +82,52 @@ extension Refusal {
     static func wrongCluster(_ mine: ClusterID, peer: ClusterID) -> Refusal {
         Refusal(
             .wrongCluster,
-            "this node belongs to cluster \(mine), the peer to cluster \(peer): correct the peer's seeds, or "
-                + "give it a data directory of this cluster")
+            """
+            this node belongs to cluster \(mine), but the peer belongs to cluster \(peer): correct the \
+            peer's seed addresses or its data directory
+            """)
     }
 
     static func otherVersion(_ mine: ProtocolVersions, peer: ProtocolVersions) -> Refusal {
         Refusal(
             .otherVersion,
-            "this node speaks mesh protocol \(mine.oldest) to \(mine.newest), the peer \(peer.oldest) to "
-                + "\(peer.newest): upgrade the older program, one release at a time")
+            """
+            this node supports mesh protocol versions \(mine.oldest) to \(mine.newest), but the peer \
+            supports \(peer.oldest) to \(peer.newest): upgrade the older program, one release at a time
+            """)
     }
 
     static func otherConstants(_ mine: MapConstants, peer: MapConstants) -> Refusal {
         let difference =
             mine.partitionCount != peer.partitionCount
-            ? "\(mine.partitionCount) partitions here, \(peer.partitionCount) there" : "the hash seeds differ"
+            ? "\(mine.partitionCount) partitions on this node, \(peer.partitionCount) on the peer"
+            : "the hash seeds differ"
         return Refusal(
             .otherConstants,
-            "the constants of the partition map differ (\(difference)): they are fixed when a cluster is "
-                + "initialised, so the peer's data directory comes from another initialisation; start it "
-                + "with an empty directory and let it join")
+            """
+            the partition map constants differ (\(difference)): the peer's data directory comes from a \
+            different `apus cluster init`; start the peer with an empty directory and join again
+            """)
     }
 
     static func otherStore(_ node: NodeID, registered: StoreID, peer: StoreID) -> Refusal {
         Refusal(
             .otherStore,
-            "node \(node.rawValue) is registered with store \(registered), the peer presents store \(peer): "
-                + "its identity was copied or its disk replaced; start it with an empty data directory so "
-                + "that it joins anew, or stop the copy")
+            """
+            node \(node.rawValue) is registered with store \(registered), but the peer presents store \
+            \(peer): its identity was copied or its disk replaced; stop the copy, or start the peer with \
+            an empty data directory and join again
+            """)
     }
 
     static func oldIncarnation(_ node: NodeID, known: Incarnation, peer: Incarnation) -> Refusal {
         Refusal(
             .oldIncarnation,
-            "node \(node.rawValue) has started \(known.rawValue) times, the peer is its start "
-                + "\(peer.rawValue): it is an older process that was replaced, or its disk was set back to "
-                + "an older state; stop it, and restore no data directory from a copy")
+            """
+            node \(node.rawValue) is at incarnation \(known.rawValue), but the peer presents incarnation \
+            \(peer.rawValue): it is an older process that was replaced, or its disk was reverted to an \
+            older state; stop it, and never restore a data directory from a copy
+            """)
     }
 
     static func oneself(_ node: NodeID) -> Refusal {
@@ -136,44 +146,54 @@ extension Refusal {
     static func occupied(_ node: NodeID) -> Refusal {
         Refusal(
             .occupied,
-            "node \(node.rawValue) is connected already, by another process, which is being asked whether it "
-                + "is still there")
+            """
+            node \(node.rawValue) is already connected from another process; checking whether that \
+            process is still running
+            """)
     }
 
     static func runsElsewhere(_ node: NodeID) -> Refusal {
         Refusal(
             .runsElsewhere,
-            "node \(node.rawValue) runs already, in another process that answers: the peer's data directory "
-                + "is a copy of that one's; start the peer with an empty directory and let it join")
+            """
+            node \(node.rawValue) is already running in another process: the peer's data directory is a \
+            copy; start the peer with an empty directory and join again
+            """)
     }
 
     static func removed(_ node: NodeID) -> Refusal {
         Refusal(
             .removed,
-            "node \(node.rawValue) was removed from the cluster: stop it, or start it with an empty "
-                + "directory and let it join anew")
+            """
+            node \(node.rawValue) was removed from the cluster: stop it, or start it with an empty \
+            directory and join again
+            """)
     }
 
     static func otherCertificate(_ certificate: CertificateIdentity, claimed: NodeID) -> Refusal {
         Refusal(
             .otherCertificate,
-            "the peer claims to be node \(claimed.rawValue), its certificate was issued to node "
-                + "\(certificate.node.rawValue): give every node its own certificate and do not copy key "
-                + "files")
+            """
+            the peer claims to be node \(claimed.rawValue), but its certificate was issued to node \
+            \(certificate.node.rawValue): give every node its own certificate and do not copy key files
+            """)
     }
 
     static func unexpectedNode(_ expected: NodeID, found: NodeID) -> Refusal {
         Refusal(
             .unexpectedNode,
-            "node \(expected.rawValue) was expected at this address, node \(found.rawValue) answers: correct "
-                + "the address that is advertised for node \(expected.rawValue)")
+            """
+            expected node \(expected.rawValue) at this address, but found node \(found.rawValue): correct \
+            the address that is advertised for node \(expected.rawValue)
+            """)
     }
 
     static let duplicate = Refusal(
-        .duplicate, "the two nodes are connected on this lane already; the other connection is kept")
+        .duplicate, "the nodes are already connected on this lane; keeping the existing connection")
     static let stopping = Refusal(.stopping, "the node is shutting down")
-    static let superseded = Refusal(.superseded, "a newer connection of the same two nodes replaced this one")
-    static let nextLife = Refusal(.superseded, "the node has got its next incarnation and connects anew")
-    static let notWanted = Refusal(.notWanted, "the node was told to disconnect from this peer")
+    static let superseded = Refusal(
+        .superseded, "a newer connection between the two nodes replaced this connection")
+    static let nextLife = Refusal(.superseded, "the node has a new incarnation and is reconnecting")
+    static let notWanted = Refusal(.notWanted, "the node no longer needs a connection to this peer")
     static func malformed(_ reason: String) -> Refusal { Refusal(.malformed, reason) }
 }

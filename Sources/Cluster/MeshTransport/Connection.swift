@@ -77,7 +77,10 @@ final class Connection {
             guard state == .securing else { return }
             guard let identity = Certificate.identity(ofPeerIn: session) else {
                 return fail(
-                    "the peer's certificate names no cluster and node: it needs one of this cluster",
+                    """
+                    the peer's certificate has no cluster and node identity; it needs a certificate from \
+                    this cluster
+                    """,
                     isOfTLS: true)
             }
             state = .open
@@ -99,7 +102,7 @@ final class Connection {
     func write(_ bytes: UnsafeRawBufferPointer) -> Bool {
         guard let session else { return send(bytes, plainBytes: bytes.count) }
         guard session.write(bytes) else {
-            fail("TLS failed to encrypt")
+            fail("TLS encryption failed")
             return false
         }
         return sendOutput(of: session, plainBytes: bytes.count)
@@ -110,7 +113,7 @@ final class Connection {
         let output = session.output
         // What waits behind an unfinished write goes out after it.
         guard !output.isEmpty, socket?.isWriting == false, state != .closing else {
-            if output.count > SharedBuffers.unsentBytesMax { fail("the peer does not read what TLS answers") }
+            if output.count > SharedBuffers.unsentBytesMax { fail("the peer is not reading TLS responses") }
             return output.isEmpty
         }
         defer { session.clearOutput() }

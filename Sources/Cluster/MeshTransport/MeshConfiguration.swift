@@ -41,12 +41,14 @@ public enum MeshTransportError: Error, Hashable, Sendable, CustomStringConvertib
         switch self {
         case .credentials(let error): "\(error)"
         case .otherIdentity(let identity):
-            "the certificate was issued to node \(identity.node.rawValue) of cluster \(identity.cluster), "
-                + "which this node is not: every node needs its own"
+            """
+            the certificate was issued to another node (node \(identity.node.rawValue) of cluster \
+            \(identity.cluster)); every node needs its own certificate
+            """
         case .listen(let address, let reason):
-            "listening on \(address) failed (\(reason)): choose a free port and an address of this machine"
+            "cannot listen on \(address) (\(reason)); choose a free port and an address of this machine"
         case .dialFrom(let host):
-            "dialling from \"\(host)\" is impossible: a numeric address of this machine is needed"
+            "cannot connect from \"\(host)\"; expected an IP address of this machine"
         case .closed: "the mesh of this node is closed"
         }
     }

@@ -76,9 +76,9 @@ public actor MeshTransport {
     /// - Returns: the address with the port that is used.
     public func listen(_ address: MeshAddress) throws(MeshTransportError) -> MeshAddress {
         guard !isClosing else { throw .closed }
-        guard listener == nil else { throw .listen(address, reason: "it listens already") }
+        guard listener == nil else { throw .listen(address, reason: "already listening") }
         guard let numeric = SocketAddress(numeric: address) else {
-            throw .listen(address, reason: "a numeric address is needed")
+            throw .listen(address, reason: "expected an IP address")
         }
         openHandles += 1
         do {

@@ -85,7 +85,7 @@ extension ClusterConstants: WireValue {
         let count = try reader.count("partitions", limit: 65_536)
         let seed = (try reader.fixed(UInt64.self), try reader.fixed(UInt64.self))
         guard let ring = HashRing(partitionCount: count, seed: seed) else {
-            throw .invalid("\(count) partitions are not a power of two")
+            throw .invalid("the partition count \(count) is not a power of two")
         }
         self.init(cluster: cluster, ring: ring, formats: try FormatVersions(from: &reader))
     }

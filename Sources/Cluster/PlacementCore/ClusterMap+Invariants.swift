@@ -6,7 +6,9 @@ extension ClusterMap {
 
     /// The first rule that the map breaks, as a sentence; nil for every map that commands can make.
     public func firstBreach() -> String? {
-        guard version.rawValue <= Self.counterMax else { return "the version \(version.rawValue) is absurd" }
+        guard version.rawValue <= Self.counterMax else {
+            return "version \(version.rawValue) is out of range"
+        }
         guard settings.isValid else { return "the settings \(settings) are not valid" }
         guard partitions.count == constants.ring.partitionCount else {
             return "\(partitions.count) partitions instead of \(constants.ring.partitionCount)"
@@ -17,7 +19,7 @@ extension ClusterMap {
         var stores: Set<StoreID> = []
         for node in nodes {
             for record in [node.disk] + node.formerDisks where !stores.insert(record.store).inserted {
-                return "the store \(record.store) is on record twice"
+                return "store \(record.store) is registered twice"
             }
         }
         for list in [voters.voters, voters.learners] where !isAscending(list) {
@@ -35,13 +37,13 @@ extension ClusterMap {
 
     private func firstBreach(in partition: PartitionState) -> String? {
         guard partition.epoch.rawValue <= Self.counterMax, partition.revision.rawValue <= Self.counterMax
-        else { return "absurd counters" }
-        guard !partition.inSync.isEmpty else { return "nobody is in sync" }
+        else { return "a counter is out of range" }
+        guard !partition.inSync.isEmpty else { return "the in-sync set is empty" }
         guard isAscending(partition.inSync), isAscending(partition.learners),
             !partition.learners.contains(where: { partition.inSync.holds($0.node) })
-        else { return "a node has two copies" }
+        else { return "a node has two replicas" }
         guard partition.inSync.count + partition.learners.count <= PartitionState.replicasMax else {
-            return "too many copies"
+            return "too many replicas"
         }
         for learner in partition.learners where self[learner.node]?.store != learner.store {
             return "a learner on a disk that is not registered"
@@ -52,9 +54,9 @@ extension ClusterMap {
             }
         }
         if let owner = partition.owner {
-            guard partition.inSync.contains(owner.replica) else { return "the owner is not in sync (I4)" }
+            guard partition.inSync.contains(owner.replica) else { return "the owner is not in sync" }
             guard let node = self[owner.node], node.isUp, node.life == owner else {
-                return "the owner's life is over (R5, R11, I19)"
+                return "the owner's incarnation has ended"
             }
             guard partition.epoch.rawValue > 0 else { return "an owner without an epoch" }
         }

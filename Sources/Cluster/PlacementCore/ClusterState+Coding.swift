@@ -28,7 +28,7 @@ extension ClusterState {
         guard state.appliedIndex >= state.map?.version.rawValue ?? 0,
             max(state.appliedIndex, state.nodesIssued) <= ClusterMap.counterMax,
             state.map?.nodes.last.map({ $0.id.rawValue <= state.nodesIssued }) ?? true
-        else { throw .invalid("the counters of the cluster state contradict each other") }
+        else { throw .invalid("the counters of the cluster state are inconsistent") }
         return state
     }
 }

@@ -91,7 +91,9 @@ extension NodeProfile: WireValue {
         self.init(
             meshAddress: try reader.string(), clientAddress: try reader.string(), zone: try reader.string(),
             weight: try reader.count("weight", limit: Self.weightMax))
-        guard isValid else { throw .invalid("an address or zone is over \(Self.textBytesMax) bytes") }
+        guard isValid else {
+            throw .invalid("an address or zone exceeds the limit of \(Self.textBytesMax) bytes")
+        }
     }
 
     func encode(into writer: inout ByteWriter) {

@@ -4,70 +4,87 @@ import Identifiers
 extension Refusal: CustomStringConvertible {
     public var description: String {
         switch self {
-        case .notInitialized: "the cluster is not initialised yet: found it with `apus cluster init`"
-        case .alreadyInitialized: "the cluster is initialised already: join it with `apus cluster join`"
+        case .notInitialized: "the cluster is not initialized; bootstrap it with `apus cluster init`"
+        case .alreadyInitialized: "the cluster is already initialized; join it with `apus cluster join`"
         case .otherCluster(let cluster): Self.otherCluster(cluster)
         case .oldProgram:
-            "the program is too old to read what this cluster writes: start the version of the other nodes"
-        case .invalid: "a value is outside of its rules: see --help of the command for what it takes"
-        case .full: "a limit of the cluster is reached: remove what is no longer used"
+            "this program is too old to read the cluster's formats; run the same release as the other nodes"
+        case .invalid: "a value is out of range; see the command's --help for valid values"
+        case .full: "a cluster limit is reached; remove unused nodes or tokens"
         case .unknownNode: "the cluster has no such node: see `apus cluster nodes`"
         case .unknownPartition: "the cluster has no such partition: see `apus cluster partitions`"
-        case .notUp: "the node is not up: start it, or choose another one from `apus cluster nodes`"
+        case .notUp: "the node is not up; start it, or choose another node from `apus cluster nodes`"
         case .staleLife(let life): Self.staleLife(life)
         case .staleEpoch, .staleRevision, .staleVersion:
-            "the cluster changed in the meantime: look at it again, and repeat the command if it is still "
-                + "wanted"
+            "the cluster changed while the command was running; check `apus status` and retry if necessary"
         case .rolledBack(let held): Self.rolledBack(held)
         case .unknownStore: Self.unknownDisk
         case .storeOfAnotherNode(let node): Self.copiedDisk(node)
-        case .noOwner: "nobody owns the partition at the moment: wait until somebody was granted it"
+        case .noOwner: "the partition has no owner at the moment; wait until one is assigned"
         case .notInSync:
-            "the node has no copy in sync, so it may lack acknowledged records: choose one that is in sync "
-                + "in `apus cluster partitions`"
-        case .notLearner: "the node does not copy the partition: see `apus cluster partitions`"
-        case .alreadyReplica: "the node has a copy of the partition already: see `apus cluster partitions`"
+            """
+            the node has no in-sync replica and may be missing acknowledged records; choose an in-sync \
+            node from `apus cluster partitions`
+            """
+        case .notLearner: "the node is not replicating the partition; see `apus cluster partitions`"
+        case .alreadyReplica: "the node already has a replica of the partition; see `apus cluster partitions`"
         case .isOwner:
-            "the node owns the partition: give it to another one first, by `apus cluster promote`"
+            "the node owns the partition; transfer ownership first with `apus cluster promote`"
         case .isInSync:
-            "the copy is in sync, and only the partition's owner lets it go: drain its node, or wait until "
-                + "the owner has dropped it"
+            """
+            only the partition's owner can remove an in-sync replica; drain the node, or wait until the \
+            owner removes the replica
+            """
         case .notOffline:
-            "a copy in sync is there or just starts, so nothing need be lost: promote its node, see `apus "
-                + "cluster partitions`"
+            """
+            an in-sync replica is available or starting, so no data needs to be lost; promote its node \
+            (see `apus cluster partitions`)
+            """
         case .dataLossNotAccepted:
-            "acknowledged records may be lost by this: repeat the command with --accept-data-loss if the "
-                + "nodes with the copies in sync will never come back"
-        case .holdsReplicas: "the node has copies, or should get some: empty it first"
-        case .isVoter: "the node takes part in consensus: it must be replaced there first"
-        case .lastVoter: "this is the last voter, without which nothing can be decided: add another one first"
-        case .notVoter: "the node takes no part in consensus: see `apus cluster nodes`"
+            """
+            this may lose acknowledged records; repeat the command with --accept-data-loss only if the \
+            nodes with in-sync replicas will never return
+            """
+        case .holdsReplicas: "the node holds or is assigned replicas; run `apus cluster drain` first"
+        case .isVoter: "the node is a voter; run `apus cluster drain` to replace it first"
+        case .lastVoter: "the last voter cannot be removed; add another voter first"
+        case .notVoter: "the node is not a voter; see `apus cluster nodes`"
         }
     }
 
     private static func otherCluster(_ cluster: ClusterID) -> String {
-        "what was asked is cluster \(cluster), and the disk belongs to another one: correct the addresses, "
-            + "or start with an empty data directory and let it join"
+        """
+        the node contacted cluster \(cluster), but its data directory belongs to another cluster; correct \
+        the addresses, or start with an empty data directory and join
+        """
     }
 
     private static func staleLife(_ life: NodeLife) -> String {
-        "node \(life.node.rawValue) is in its incarnation \(life.incarnation.rawValue) by now: if another "
-            + "process runs with its directory, stop one of the two; else look at `apus cluster nodes` and "
-            + "repeat the command if it is still wanted"
+        """
+        node \(life.node.rawValue) is now at incarnation \(life.incarnation.rawValue); if two processes \
+        are using its data directory, stop one; otherwise check `apus cluster nodes` and retry if \
+        necessary
+        """
     }
 
     private static func rolledBack(_ held: Incarnation) -> String {
-        "the disk went back in time, it once held incarnation \(held.rawValue): it was restored from a copy, "
-            + "or two nodes use copies of one directory; start this node with an empty directory and let it "
-            + "join anew"
+        """
+        the data directory is outdated (it previously held incarnation \(held.rawValue)): it was restored \
+        from a copy, or two nodes are using copies of it; start this node with an empty directory and \
+        join again
+        """
     }
 
     private static let unknownDisk =
-        "the disk says that it was in this cluster, which does not know it: it is a copy, or its node was "
-        + "removed; start with an empty data directory and let it join anew"
+        """
+        the cluster does not recognize this data directory: it is a copy, or its node was removed; start \
+        with an empty data directory and join again
+        """
 
     private static func copiedDisk(_ node: NodeID) -> String {
-        "the disk, or a copy of it, belongs to node \(node.rawValue): do not copy data directories, start "
-            + "with an empty one and let it join"
+        """
+        this data directory, or a copy of it, belongs to node \(node.rawValue); do not copy data \
+        directories: start with an empty one and join
+        """
     }
 }

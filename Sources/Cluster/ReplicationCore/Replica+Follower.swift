@@ -61,7 +61,7 @@ extension Replica {
         }
         guard let mine = log.mark(at: previous.position), mine.epoch == previous.epoch else { return false }
         guard mine.hash == previous.hash else {
-            damage("\(mine) has another hash than the owner's", &effects)
+            damage("the hash of \(mine) differs from the owner's", &effects)
             return false
         }
         return true

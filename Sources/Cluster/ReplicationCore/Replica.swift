@@ -134,7 +134,7 @@ public struct Replica: Sendable {
         else { return }
         guard !isDamaged else {
             return effects.append(
-                .damaged("epoch \(configuration.epoch.rawValue) was granted to it and does not begin"))
+                .damaged("cannot start the granted epoch \(configuration.epoch.rawValue)"))
         }
         activate(configuration, now, &effects)
     }

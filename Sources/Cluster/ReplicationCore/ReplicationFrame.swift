@@ -194,9 +194,11 @@ extension EpochStart {
             let epoch = try reader.epoch()
             let start = EpochStart(epoch: epoch, first: try reader.position())
             if let last = epochs.last, start.epoch <= last.epoch || start.first <= last.first {
-                throw .invalid("the epochs of a log ascend")
+                throw .invalid("a log's epochs must be in ascending order")
             }
-            guard start.first > .zero else { throw .invalid("an epoch begins at a position") }
+            guard start.first > .zero else {
+                throw .invalid("an epoch must start at a position greater than zero")
+            }
             epochs.append(start)
         }
         return epochs

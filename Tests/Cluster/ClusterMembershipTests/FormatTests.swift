@@ -38,7 +38,7 @@ import TimeAndChance
             #expect(throws: WireError.self) { try MembershipFile.decode(broken) }
             #expect(throws: WireError.self) { try MembershipFile.decode(Array(bytes[..<index])) }
         }
-        #expect(throws: WireError.version(what: "a membership", found: 2, newest: 1)) {
+        #expect(throws: WireError.version(what: "the membership file", found: 2, newest: 1)) {
             try MembershipFile.decode(Array("apus-member 2\n".utf8))
         }
     }
@@ -97,7 +97,7 @@ import TimeAndChance
         #expect(throws: WireError.version(what: "the details of a join request", found: 2, newest: 1)) {
             try JoinDetails.decode([2])
         }
-        #expect(throws: WireError.version(what: "the details of a join answer", found: 0, newest: 1)) {
+        #expect(throws: WireError.version(what: "the details of a join response", found: 0, newest: 1)) {
             try AdmissionDetails.decode([0])
         }
     }

@@ -100,7 +100,7 @@ import Testing
         settings.settings.voterTarget = 2
         let cases: [(Founding, NodeProfile, String)] = [
             (Founding(partitions: 3), Sample.profile, "power of two"),
-            (settings, Sample.profile, "voters are 1, 3 or 5"),
+            (settings, Sample.profile, "voters must be 1, 3 or 5"),
             (
                 Founding(partitions: 4), NodeProfile(meshAddress: "nowhere", clientAddress: "x:1"),
                 "--advertise"
@@ -123,7 +123,7 @@ import Testing
             try FileManager.default.removeItem(atPath: path + "/" + name)
             return try MemberDirectory.open(path)
         }
-        expectError("whose file cluster/member is missing") { _ = try without("cluster/member") }
+        expectError("no cluster/member file") { _ = try without("cluster/member") }
         expectError("node.pem failed") { _ = try without("cluster/node.pem") }
         expectError("authority.key failed") { _ = try without("cluster/authority.key") }
         let directory = try without("identity")
@@ -175,7 +175,7 @@ import Testing
             if hasDraft {
                 try Data("apus-draft 1\n".utf8).write(to: URL(filePath: path + "/cluster/draft"))
             }
-            expectError("actors' data") { _ = try MemberDirectory.open(path) }
+            expectError("actor data") { _ = try MemberDirectory.open(path) }
         }
         #expect(FileManager.default.fileExists(atPath: path + "/parts/00c7"))
     }
@@ -224,7 +224,7 @@ import Testing
         }
         try FileManager.default.moveItem(
             atPath: path + "/cluster/member", toPath: path + "/cluster/draft")
-        expectError("whose file cluster/member is missing") { _ = try MemberDirectory.open(path) }
+        expectError("no cluster/member file") { _ = try MemberDirectory.open(path) }
     }
 
     @Test("Where the voters are is known at the next start, and can be corrected by hand")

@@ -56,7 +56,7 @@ import TimeAndChance
         let newcomer = try town.newcomer(2)
         for weather in [FakeNetwork.Weather.requestLost, .answerLost, .answerLost] {
             town.network.set(weather)
-            await expectError("gave no answer (nothing listens there)") {
+            await expectError("no valid response from the member at") {
                 _ = try await newcomer.join("10.0.0.1:7420", with: token)
             }
             #expect(newcomer.directory.membership == nil)
@@ -66,7 +66,7 @@ import TimeAndChance
         #expect(membership.record.node == NodeID(rawValue: 2) && town.control.map?.nodes.count == 2)
         // The use was this disk's; another one is one too many.
         let third = try town.newcomer(3)
-        await expectError("as many nodes as it was made for") {
+        await expectError("has no uses left") {
             _ = try await third.join("10.0.0.1:7420", with: token)
         }
         #expect(town.control.map?.nodes.count == 2)
@@ -102,7 +102,7 @@ import TimeAndChance
         let body = ClusterRequest.Admission(
             data: Data(recorded.withLock { $0 }).base64EncodedString())
         let json = try ClusterAdministrator.json(body)
-        await expectError("the disk went back in time") {
+        await expectError("the data directory is outdated") {
             _ = try await town.founder.perform(.admit, json)
         }
         #expect(town.control.map?[NodeID(rawValue: 2)]?.life == life)
@@ -142,15 +142,15 @@ import TimeAndChance
         let expired = try await town.token(seconds: 60)
         town.clock.move(by: .seconds(61))
         await refused("has expired", expired)
-        await refused("not known here", try await Town().token())
+        await refused("unknown join token", try await Town().token())
         let revoked = try await town.token()
         let tokens: TokensDocument = try ClusterAdministrator.read(
             try await town.founder.perform(.tokens, .null))
         #expect(tokens.tokens.count == 2 && tokens.tokens.allSatisfy { $0.token == nil })
         let id = try #require(tokens.tokens.last?.id)
         _ = try await town.founder.perform(.revokeToken(id), .null)
-        await refused("not known here", revoked)
-        await expectError("there is no such join token") {
+        await refused("unknown join token", revoked)
+        await expectError("unknown join token; see") {
             _ = try await town.founder.perform(.revokeToken(id), .null)
         }
         #expect(town.control.proposed.isEmpty)
@@ -170,7 +170,7 @@ import TimeAndChance
         }
         town.network.add(other.founder, at: "10.0.0.9:7420")
         let newcomer = try town.newcomer(2)
-        await expectError("does not come from a member that knows the token") {
+        await expectError("is not from a member that knows the token") {
             _ = try await newcomer.join("10.0.0.9:7420", with: token)
         }
         #expect(newcomer.directory.membership == nil)
@@ -198,7 +198,7 @@ import TimeAndChance
         _ = try await second.join("10.0.0.1:7420", with: token)
         second.attach(town.control)
         town.network.add(second, at: "10.0.0.2:7420")
-        await expectError("node 1 at 10.0.0.1:7420: ask that one") {
+        await expectError("node 1 at 10.0.0.1:7420: send the command to that node") {
             _ = try await town.newcomer(3).join("10.0.0.2:7420", with: token)
         }
     }
@@ -217,7 +217,7 @@ import TimeAndChance
             }
         }
         try give(try Town(), to: town.scratch.sub("n2"))
-        expectError("authority.key is not the key of this node's cluster") {
+        expectError("authority.key is not this cluster's authority key") {
             _ = try MemberDirectory.open(town.scratch.sub("n2"))
         }
         try give(town, to: town.scratch.sub("n2"))
@@ -242,9 +242,9 @@ import TimeAndChance
         let idle = try town.newcomer(3)
         town.network.add(idle, at: "10.0.0.3:7420")
         let seeds: [(String, Bool, String)] = [
-            ("10.0.0.1:7420", true, "not heard from the control plane"),
-            ("10.0.0.3:7420", true, "not a member of a cluster yet"),
-            ("10.0.0.4:7420", true, "gave no answer"),
+            ("10.0.0.1:7420", true, "not reached the control plane"),
+            ("10.0.0.3:7420", true, "not a cluster member yet"),
+            ("10.0.0.4:7420", true, "no valid response"),
         ]
         for (seed, isTemporary, sentence) in seeds {
             do throws(MembershipError) {
@@ -274,9 +274,9 @@ import TimeAndChance
         let old = JoinDetails(
             store: StoreID(high: 1, low: 2), profile: Sample.profile,
             formats: FormatVersions(journal: 0, map: 1))
-        await expectError("the program is too old") { try await ask(old.encoded()) }
-        await expectError("newer than this member's") { try await ask(old.encoded(), version: 2) }
-        await expectError("newer than this member's") { try await ask([2] + old.encoded().dropFirst()) }
+        await expectError("this program is too old") { try await ask(old.encoded()) }
+        await expectError("newer release than this member") { try await ask(old.encoded(), version: 2) }
+        await expectError("newer release than this member") { try await ask([2] + old.encoded().dropFirst()) }
         #expect(town.control.proposed.isEmpty)
     }
 
@@ -337,20 +337,20 @@ import TimeAndChance
         let newcomer = try town.newcomer(2)
         let file = town.scratch.sub("token")
         try Data("apus-join-1-nonsense".utf8).write(to: URL(filePath: file))
-        await expectError("this is no join token") {
+        await expectError("invalid join token") {
             try await UnattendedJoin(seed: "10.0.0.1:7420", tokenFile: file).run(newcomer) { _ in
             } sleep: { _ in
             }
         }
         try Data(try await Town().token().text.utf8).write(to: URL(filePath: file))
-        await expectError("not known here") {
+        await expectError("unknown join token") {
             try await UnattendedJoin(seed: "10.0.0.1:7420", tokenFile: file).run(newcomer) { _ in
             } sleep: { _ in
                 Issue.record("waited for what cannot come")
             }
         }
         let pauses = Mutex(0)
-        await expectError("gave no answer") {
+        await expectError("no valid response") {
             try await UnattendedJoin(seed: "nowhere:1", tokenFile: file).run(newcomer) { _ in
             } sleep: { _ in
                 pauses.withLock { $0 += 1 }

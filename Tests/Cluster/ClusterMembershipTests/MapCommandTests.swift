@@ -79,16 +79,16 @@ import TimeAndChance
         }
         #expect(
             try await run(town, .down, ClusterRequest.Down(node: 1, onlyVoter: true))
-                == "node 1 is declared down: others take over what it owned")
+                == "node 1 is declared down: other nodes will take over its partitions")
         let map = try #require(town.control.map)
         #expect(map[NodeID(rawValue: 1)]?.liveness == .down)
         // Only an owner shrinks the in-sync set (R19): that is up to the next one.
         #expect(map.partitions.allSatisfy { $0.owner == nil && $0.inSync.map(\.node.rawValue) == [1, 2] })
         #expect(
             try await run(town, .down, ClusterRequest.Down(node: 2))
-                .hasPrefix("node 2 is declared down: of 4 partitions no other copy in sync is up"))
+                .hasPrefix("node 2 is declared down: 4 partitions have no other live in-sync replica"))
         #expect(
-            try await run(town, .down, ClusterRequest.Down(node: 2)) == "node 2 is declared down already")
+            try await run(town, .down, ClusterRequest.Down(node: 2)) == "node 2 is already declared down")
         await expectError("the cluster has no node 9") {
             _ = try await run(town, .down, ClusterRequest.Down(node: 9))
         }
@@ -105,18 +105,18 @@ import TimeAndChance
                 town, .promote,
                 ClusterRequest.Promote(partition: partition, node: node, acceptDataLoss: accept))
         }
-        #expect(try await promote(2) == "partition 3 belongs to node 2 now")
+        #expect(try await promote(2) == "node 2 now owns partition 3")
         #expect(town.control.map?[PartitionID(3)]?.owner?.node == NodeID(rawValue: 2))
-        #expect(try await promote(2) == "node 2 owns partition 3 already")
-        await expectError("choose one of 1, 2; only if none") { _ = try await promote(3) }
-        await expectError("nothing need be lost") { _ = try await promote(3, true) }
-        await expectError("they are 0 to 3") { _ = try await promote(2, partition: 4) }
+        #expect(try await promote(2) == "node 2 already owns partition 3")
+        await expectError("choose one of 1, 2, or, if none") { _ = try await promote(3) }
+        await expectError("no data needs to be lost") { _ = try await promote(3, true) }
+        await expectError("numbered 0 to 3") { _ = try await promote(2, partition: 4) }
         await expectError("no node 7") { _ = try await promote(7) }
         for node in [1, 2] as [UInt64] {
             _ = try await run(town, .down, ClusterRequest.Down(node: node, onlyVoter: true))
         }
         await expectError("the node is not up") { _ = try await promote(2) }
-        #expect(try await promote(3, true).hasSuffix("acknowledged records that it did not have are lost"))
+        #expect(try await promote(3, true).hasSuffix("acknowledged records that it was missing are lost"))
         #expect(town.control.map?[PartitionID(3)]?.dataLossGeneration == 1)
     }
 
@@ -126,11 +126,11 @@ import TimeAndChance
         func move(_ nodes: [UInt64]) async throws -> String {
             try await run(town, .move, ClusterRequest.Move(partition: 1, nodes: nodes))
         }
-        #expect(try await move([3, 1]).hasPrefix("the copies of partition 1 go to 3, 1"))
+        #expect(try await move([3, 1]).hasPrefix("the replicas of partition 1 are moving to 3, 1"))
         #expect(town.control.map?[PartitionID(1)]?.targets.map(\.rawValue) == [3, 1])
-        #expect(try await move([3, 1]).hasSuffix("already"))
+        #expect(try await move([3, 1]).contains("already assigned"))
         for nodes in [[3], [3, 3], [1, 2, 3]] as [[UInt64]] {
-            await expectError("name 2 different nodes") { _ = try await move(nodes) }
+            await expectError("specify 2 different nodes") { _ = try await move(nodes) }
         }
         await expectError("no node 8") { _ = try await move([8, 1]) }
         _ = try await run(town, .down, ClusterRequest.Down(node: 3))
@@ -154,7 +154,7 @@ import TimeAndChance
     func silence() async throws {
         let town = try await town()
         town.control.fallSilent()
-        await expectError("not heard from the control plane") {
+        await expectError("not reached the control plane") {
             _ = try await run(town, .down, ClusterRequest.Down(node: 2))
         }
         let cluster: ClusterDocument = try ClusterAdministrator.read(
@@ -172,7 +172,7 @@ import TimeAndChance
         let cluster: ClusterDocument = try ClusterAdministrator.read(
             try await newcomer.perform(.describe, .null))
         #expect(!cluster.member && cluster.message?.contains("apus cluster join") == true)
-        await expectError("not the JSON") { _ = try await newcomer.perform(.join, Payload("[1]")) }
+        await expectError("not valid JSON") { _ = try await newcomer.perform(.join, Payload("[1]")) }
         await expectError("\"seed\"") { _ = try await newcomer.perform(.join, .null) }
         await expectError("\"partitions\"") {
             _ = try await newcomer.perform(.initialize, Payload("{\"partitions\":\"many\"}"))
@@ -200,7 +200,7 @@ import TimeAndChance
             .isVoter, .lastVoter, .notVoter,
         ]
         for refusal in refusals {
-            #expect("\(refusal)".contains(":") && "\(refusal)".count > 40, "\(refusal)")
+            #expect("\(refusal)".contains(where: ":;".contains) && "\(refusal)".count > 40, "\(refusal)")
         }
         // Those of one kind share their sentence, the others do not.
         #expect(Set(refusals.map { "\($0)" }).count == refusals.count - 2)

@@ -61,7 +61,7 @@ struct CodingTests {
         #expect(
             error([1, 6] + Self.senderBytes + [0x81, 32])
                 == .tooLong(what: "rumours", count: 4_097, limit: 4_096))
-        #expect(error(gossip + [1, 5, 7, 1, 9]) == .unknown(what: "state of a member", value: 5))
+        #expect(error(gossip + [1, 5, 7, 1, 9]) == .unknown(what: "member state", value: 5))
         #expect(error([1, 5, 5, 1, 6, 1, 2, 9, 2, 1, 0]) == .tooLarge(what: "health", value: 9, limit: 8))
         #expect(error([1, 5, 5, 1, 6, 1, 2, 8, 2, 2, 0]) == .unknown(what: "boolean", value: 2))
         // Nobody refutes so often that the next refutation would overflow.

@@ -134,20 +134,21 @@ struct HandshakeTests {
     @Test("Another cluster") func wrongCluster() {
         var other = Self.dialler
         other.cluster = ClusterID(high: 3, low: 4)
-        expect(Self.run(other), .wrongCluster, "correct the peer's seeds")
+        expect(Self.run(other), .wrongCluster, "correct the peer's seed addresses")
     }
 
     @Test("Another protocol version") func otherVersion() {
         var other = Self.dialler
         other.versions = ProtocolVersions(oldest: 2, newest: 3)
         expect(
-            Self.run(other), .otherVersion, "speaks mesh protocol 1 to 1, the peer 2 to 3: upgrade the older")
+            Self.run(other), .otherVersion, "versions 1 to 1, but the peer supports 2 to 3: upgrade the older"
+        )
     }
 
     @Test("R16: other constants of the map") func otherConstants() {
         var other = Self.dialler
         other.constants.partitionCount = 64
-        expect(Self.run(other), .otherConstants, "(256 partitions here, 64 there)")
+        expect(Self.run(other), .otherConstants, "(256 partitions on this node, 64 on the peer)")
         other = Self.dialler
         other.constants.seedDigest = 8
         expect(Self.run(other), .otherConstants, "(the hash seeds differ)")
@@ -185,7 +186,7 @@ struct HandshakeTests {
         known = PeerDirectory()
         known.learn(
             Self.acceptor.node, .init(store: StoreID(high: 4, low: 4), incarnation: .init(rawValue: 1)))
-        expect(Self.run(diallerKnows: known), .otherStore, "start it with an empty data directory")
+        expect(Self.run(diallerKnows: known), .otherStore, "with an empty data directory")
     }
 
     @Test("R15: an incarnation older than the known one") func oldIncarnation() {
@@ -193,10 +194,10 @@ struct HandshakeTests {
         known.learn(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 6)))
         expect(
             Self.run(acceptorKnows: known), .oldIncarnation,
-            "node 1 has started 6 times, the peer is its start 5")
+            "node 1 is at incarnation 6, but the peer presents incarnation 5")
         // Old news does not bring the old incarnation back.
         known.learn(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 5)))
-        expect(Self.run(acceptorKnows: known), .oldIncarnation, "its disk was set back")
+        expect(Self.run(acceptorKnows: known), .oldIncarnation, "its disk was reverted")
         known = PeerDirectory()
         known.learn(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 5)))
         #expect(Self.run(acceptorKnows: known).refusal == nil)
@@ -209,7 +210,7 @@ struct HandshakeTests {
         let certificate = CertificateIdentity(cluster: Self.cluster, node: Self.dialler.node)
         expect(
             Self.run(acceptorKnows: known, diallersCertificate: certificate), .removed,
-            "start it with an empty directory")
+            "with an empty directory")
         // It is not dialled into either.
         known.learn(members: [NodeID(rawValue: 1), NodeID(rawValue: 3)])
         expect(Self.run(diallerKnows: known), .removed, "node 2 was removed")
@@ -240,16 +241,16 @@ struct HandshakeTests {
         )
         expect(
             Self.run(diallersCertificate: certificate(3)), .otherCertificate,
-            "claims to be node 1, its certificate was issued to node 3")
+            "claims to be node 1, but its certificate was issued to node 3")
         expect(Self.run(acceptorsCertificate: certificate(3)), .otherCertificate, "claims to be node 2")
         let foreign = certificate(1, ClusterID(high: 8, low: 8))
-        expect(Self.run(diallersCertificate: foreign), .wrongCluster, "correct the peer's seeds")
+        expect(Self.run(diallersCertificate: foreign), .wrongCluster, "correct the peer's seed addresses")
     }
 
     @Test("Another node answers than was dialled") func unexpectedNode() {
         expect(
             Self.run(expected: NodeID(rawValue: 3)), .unexpectedNode,
-            "node 3 was expected at this address, node 2 answers")
+            "expected node 3 at this address, but found node 2")
     }
 
     @Test("A second connection of the same lane") func duplicate() {

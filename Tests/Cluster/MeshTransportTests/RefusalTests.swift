@@ -34,7 +34,7 @@ struct RefusalTests {
         // The dialler judges first, and tells the acceptor by an alert.
         expect(
             reasons, dialler: "was not issued by this cluster's authority",
-            acceptor: "does not believe the authority of this node's certificate")
+            acceptor: "does not trust the authority of this node's certificate")
     }
 
     @Test("A70: only the acceptor objects to the dialler's authority")
@@ -48,7 +48,7 @@ struct RefusalTests {
         let reasons = await failures(
             try await lab.node(1, credentials: stranger), try await lab.node(2))
         expect(
-            reasons, dialler: "does not believe the authority of this node's certificate",
+            reasons, dialler: "does not trust the authority of this node's certificate",
             acceptor: "was not issued by this cluster's authority")
     }
 
@@ -62,12 +62,12 @@ struct RefusalTests {
         var reasons = await failures(
             try await lab.node(1, credentials: expired(1)), try await lab.node(2))
         expect(
-            reasons, dialler: "says that this node's certificate has expired: renew it",
-            acceptor: "the peer's certificate has expired: renew it there")
+            reasons, dialler: "reports that this node's certificate has expired: renew it",
+            acceptor: "the peer's certificate has expired: renew it on the peer")
         reasons = await failures(try await lab.node(1), try await lab.node(2, credentials: expired(2)))
         expect(
-            reasons, dialler: "the peer's certificate has expired: renew it there",
-            acceptor: "says that this node's certificate has expired: renew it")
+            reasons, dialler: "the peer's certificate has expired: renew it on the peer",
+            acceptor: "reports that this node's certificate has expired: renew it")
     }
 
     @Test("A70: after a renewal the node is welcome again")
@@ -98,7 +98,7 @@ struct RefusalTests {
         let socket = try TLSClient(try lab.credentials(3), port: other.address.port)
         try await blocking { try socket.greet(as: Lab.identity(1)) }
         let reason = await other.failure()
-        #expect("\(reason)".contains("claims to be node 1, its certificate was issued to node 3"))
+        #expect("\(reason)".contains("claims to be node 1, but its certificate was issued to node 3"))
         await other.transport.close()
     }
 
@@ -111,7 +111,7 @@ struct RefusalTests {
             try await lab.node(1, identity: identity, plain: true), try await lab.node(2, plain: true))
         expect(
             reasons, dialler: "the peer closed: this node belongs to cluster",
-            acceptor: "correct the peer's seeds")
+            acceptor: "correct the peer's seed addresses")
     }
 
     @Test(
@@ -123,7 +123,7 @@ struct RefusalTests {
         version.versions = ProtocolVersions(oldest: 2, newest: 2)
         var constants = Lab.identity(1)
         constants.constants.partitionCount = 64
-        for (identity, part) in [(version, "upgrade the older program"), (constants, "64 there")] {
+        for (identity, part) in [(version, "upgrade the older program"), (constants, "64 on the peer")] {
             let reasons = await failures(
                 try await lab.node(1, identity: identity), try await lab.node(2))
             expect(reasons, dialler: part, acceptor: part)
@@ -212,7 +212,7 @@ struct RefusalTests {
             while !socket.read().isEmpty {}
         }
         let reason = await node.failure()
-        #expect("\(reason)".contains("the peer broke the protocol"))
+        #expect("\(reason)".contains("protocol violation by the peer"))
         await node.transport.close()
     }
 
@@ -239,9 +239,9 @@ struct RefusalTests {
         let acceptor = try await lab.node(2, plain: !diallerIsPlain)
         let reasons = await failures(dialler, acceptor)
         if diallerIsPlain {
-            #expect("\(reasons.1)".contains("the peer does not speak TLS"))
+            #expect("\(reasons.1)".contains("the peer does not use TLS"))
         } else {
-            #expect("\(reasons.1)".contains("the peer broke the protocol"))
+            #expect("\(reasons.1)".contains("protocol violation by the peer"))
         }
     }
 }

@@ -339,7 +339,7 @@ struct TransportTests {
         let sentence = await node.log.first { event -> String? in
             if case .dialFailed(nil, _, _, .transport(let sentence), _) = event { sentence } else { nil }
         }
-        #expect(sentence.hasPrefix("the name name.invalid cannot be resolved"))
+        #expect(sentence.hasPrefix("cannot resolve name.invalid"))
         await node.transport.close()
         await echo.transport.close()
     }

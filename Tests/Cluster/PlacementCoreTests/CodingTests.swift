@@ -201,19 +201,19 @@ struct CodingTests {
         #expect(refusal { _ in } == nil)
         let stranger = ReplicaID(node: NodeID(rawValue: 1), store: ControlPlane.store(9))
         let table: [(String, (inout ClusterMap) -> Void)] = [
-            ("partition 0: nobody is in sync", { $0.partitions[0].inSync = [] }),
+            ("partition 0: the in-sync set is empty", { $0.partitions[0].inSync = [] }),
             (
                 "partition 0: a member of the in-sync set on an unknown disk",
                 { $0.partitions[0].inSync = [stranger] }
             ),
             (
-                "partition 0: the owner's life is over (R5, R11, I19)",
+                "partition 0: the owner's incarnation has ended",
                 { $0.partitions[0].owner?.incarnation.rawValue += 1 }
             ),
-            ("partition 0: the owner's life is over (R5, R11, I19)", { $0.nodes[0].liveness = .down }),
+            ("partition 0: the owner's incarnation has ended", { $0.nodes[0].liveness = .down }),
             ("partition 0: an owner without an epoch", { $0.partitions[0].epoch.rawValue = 0 }),
-            ("partition 0: absurd counters", { $0.partitions[0].revision.rawValue = .max }),
-            ("partition 0: a node has two copies", { $0.partitions[0].learners = [stranger] }),
+            ("partition 0: a counter is out of range", { $0.partitions[0].revision.rawValue = .max }),
+            ("partition 0: a node has two replicas", { $0.partitions[0].learners = [stranger] }),
             (
                 "partition 0: the targets are not distinct nodes of the cluster",
                 { $0.partitions[0].targets = [NodeID(rawValue: 9)] }
@@ -228,7 +228,7 @@ struct CodingTests {
         ]
         for (sentence, change) in table { #expect(refusal(change) == sentence) }
         #expect(refusal { $0.partitions += $0.partitions } == "partitions has length 2, but the limit is 1")
-        #expect(refusal { $0.version = MapVersion(rawValue: 99) }?.contains("contradict") == true)
+        #expect(refusal { $0.version = MapVersion(rawValue: 99) }?.contains("inconsistent") == true)
     }
 
     @Test("Handovers are read for ever")

@@ -82,7 +82,7 @@ import Testing
         }
         #expect { try SnapshotMessage.decode([2, 1]) } throws: { isVersion("snapshot message")($0) }
         #expect { try SnapshotMessage.decode([1, 1, 2]) } throws: { isVersion("snapshot header")($0) }
-        #expect { try SnapshotAnswer.decode([2, 1]) } throws: { isVersion("snapshot answer")($0) }
+        #expect { try SnapshotAnswer.decode([2, 1]) } throws: { isVersion("snapshot response")($0) }
     }
 
     @Test func `A header that contradicts itself is refused`() throws {

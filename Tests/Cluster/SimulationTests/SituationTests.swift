@@ -172,7 +172,7 @@ import Testing
     func startedTwice() throws {
         let report = try Simulation.run(Self.startedTwice())
         let refused = report.trace.filter { $0.contains("m0 does not found a cluster: ") }
-        #expect(refused.count == 2 && refused.allSatisfy { $0.contains("initialised already") }, "\(refused)")
+        #expect(refused.count == 2 && refused.allSatisfy { $0.contains("already initialized") }, "\(refused)")
         // Each has its own caller, and both are served as long as there are two.
         for client in 0...1 {
             let served = report.history.filter { $0.client == client && $0.calledAt < Self.givenUp }

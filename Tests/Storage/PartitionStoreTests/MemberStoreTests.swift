@@ -105,7 +105,7 @@ import Testing
         var ring = member
         ring.ring = try #require(HashRing(partitionCount: 4, seed: (5, 7)))
         let seed = sentence { () throws(StoreError) in try Self.open(scratch.sub("member"), as: ring) }
-        #expect(seed.contains("R16"))
+        #expect(seed.contains("hash seed"))
         // Nothing of that touched them.
         #expect(try PartitionStore.storedIdentity(in: scratch.sub("alone"))?.incarnation.rawValue == 1)
         try Self.open(scratch.sub("member"), as: member).close()

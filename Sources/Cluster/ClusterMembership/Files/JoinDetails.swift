@@ -43,7 +43,7 @@ package struct JoinDetails: Hashable, Sendable {
             formats: FormatVersions(journal: try reader.byte(), map: try reader.byte()))
         try reader.finish()
         guard details.profile.isValid else {
-            throw .invalid("an address or the zone is over \(NodeProfile.textBytesMax) bytes")
+            throw .invalid("an address or the zone exceeds the limit of \(NodeProfile.textBytesMax) bytes")
         }
         return details
     }
@@ -81,11 +81,11 @@ package struct AdmissionDetails: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> AdmissionDetails {
         var reader = ByteReader(bytes)
-        try reader.version(of: "the details of a join answer", newest: version)
+        try reader.version(of: "the details of a join response", newest: version)
         let cluster = ClusterID(high: try reader.fixed(), low: try reader.fixed())
         let partitions = try reader.count("partitions", limit: 65_536)
         guard let ring = HashRing(partitionCount: partitions, seed: (try reader.fixed(), try reader.fixed()))
-        else { throw .invalid("\(partitions) partitions are not a power of two") }
+        else { throw .invalid("the partition count \(partitions) is not a power of two") }
         let formats = FormatVersions(journal: try reader.byte(), map: try reader.byte())
         var peers: [Peer] = []
         for _ in 0..<(try reader.count("peers", limit: PeersFile.peersMax)) {

@@ -81,8 +81,10 @@ struct MemberFiles {
         // A saved copy may be from before the authority was extended.
         guard membership.credentials.authorities.contains(where: authority.certificate.isSigned) else {
             throw .invalid(
-                "\(authorityPath) is not the key of this node's cluster: remove it and authority.pem, or put "
-                    + "the copies there that were saved from the node that founded it")
+                """
+                \(authorityPath) is not this cluster's authority key; remove it and authority.pem, or \
+                replace both with the copies saved from the node that bootstrapped the cluster
+                """)
         }
         return authority
     }
@@ -101,9 +103,11 @@ struct MemberFiles {
             else {
                 let what =
                     identity.role == .alone
-                    ? "the data of a node alone, which cannot become a member of a cluster"
-                    : "the data of node \(identity.node.rawValue) of cluster \(identity.cluster), whose file "
-                        + "cluster/member is missing"
+                    ? "the data of a single node, which cannot join a cluster"
+                    : """
+                    the data of node \(identity.node.rawValue) of cluster \(identity.cluster), \
+                    but no cluster/member file
+                    """
                 throw .inUse(directory: data, what: what)
             }
         }
@@ -113,10 +117,10 @@ struct MemberFiles {
             return try PartitionStore.holdsRecords(in: data)
         }
         guard !holdsRecords else {
-            throw .inUse(directory: data, what: "actors' data, whose membership or identity is missing")
+            throw .inUse(directory: data, what: "actor data, but no membership or identity file")
         }
         if DurableFile.exists(control + "/control.db"), !DurableFile.exists(draftPath) {
-            throw .inUse(directory: data, what: "a voter's log, whose file cluster/member is missing")
+            throw .inUse(directory: data, what: "a voter's log, but no cluster/member file")
         }
     }
 

@@ -6,7 +6,7 @@ import PlacementCore
 /// before.
 package enum MembershipFile {
     static let version: UInt64 = 1
-    static let what = "a membership"
+    static let what = "the membership file"
     private static let title = "apus-member "
 
     package static func encode(_ record: MembershipRecord) -> [UInt8] {
@@ -49,14 +49,14 @@ package enum MembershipFile {
             let partitions = value(5, "partitions").flatMap({ Int($0) }),
             let seed = value(6, "seed").flatMap({ StoreID($0) }),
             let ring = HashRing(partitionCount: partitions, seed: (seed.high, seed.low)), formats.count == 2
-        else { throw .invalid("a line cannot be read") }
+        else { throw .invalid("a line cannot be parsed") }
         let record = MembershipRecord(
             origin: origin,
             constants: ClusterConstants(
                 cluster: cluster, ring: ring, formats: FormatVersions(journal: formats[0], map: formats[1])),
             node: NodeID(rawValue: node), store: store)
         // Numbers have more forms than the one that is written here, such as "+7".
-        guard encode(record) == bytes else { throw .invalid("a line has another form than ours") }
+        guard encode(record) == bytes else { throw .invalid("a line is not in canonical form") }
         return record
     }
 }

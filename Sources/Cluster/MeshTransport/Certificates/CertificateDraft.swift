@@ -16,7 +16,7 @@ final class CertificateDraft {
         validFor: Duration
     ) throws(CertificateError) {
         var serial = try Digest.random(16)
-        guard let made = X509_new() else { throw .last("making a certificate") }
+        guard let made = X509_new() else { throw .last("creating a certificate") }
         handle = made
         // A positive number of full length.
         serial[0] = serial[0] & 0x7F | 0x40
@@ -32,7 +32,7 @@ final class CertificateDraft {
             Self.name(X509_get_subject_name(handle), commonName),
             Self.name(X509_get_issuer_name(handle), issuerName),
             X509_set_pubkey(handle, publicKey) == 1
-        else { throw .last("making a certificate") }
+        else { throw .last("creating a certificate") }
     }
 
     deinit { X509_free(handle) }

@@ -17,25 +17,34 @@ public enum CertificateError: Error, Hashable, Sendable, CustomStringConvertible
 
     public var description: String {
         switch self {
-        case .unreadable(let what): "\(what) cannot be read: it is damaged, or something else"
+        case .unreadable(let what): "cannot parse \(what): it is damaged or has the wrong format"
         case .keyMismatch:
-            "the private key does not belong to the certificate: restore both files from the same issue, or "
-                + "ask for a new certificate"
+            """
+            the private key does not match the certificate; restore a matching pair of files, or request \
+            a new certificate
+            """
         case .noIdentity:
-            "the certificate names no cluster and node: use one that the cluster's authority has issued"
+            """
+            the certificate has no cluster and node identity; use a certificate issued by the cluster's \
+            authority
+            """
         case .wrongAuthority:
-            "the certificate was issued by another authority: use the one of this cluster, or join anew"
+            "the certificate was issued by another authority; use this cluster's certificate, or join again"
         case .outsideValidity: "the certificate is expired or not valid yet: renew it, and check the clock"
-        case .badToken: "this is no join token: copy all of it, as the cluster's member printed it"
+        case .badToken: "invalid join token; copy the complete token from the output of `apus cluster token`"
         case .badRequest:
-            "the join request was not made with this token, or it was changed on its way: use a fresh token"
+            "the join request does not match this token or was modified in transit; use a new token"
         case .badAnswer:
-            "the answer to the join request does not come from a member that knows the token: check the "
-                + "seed's address, and use a fresh token"
+            """
+            the join response is not from a member that knows the token; check the member's address and \
+            use a new token
+            """
         case .file(let operation, let path, let reason): "\(operation) \(path) failed: \(reason)"
         case .openFile(let path, let mode):
-            "the key file \(path) can be read by others (mode \(mode)): set it to 600, and renew the "
-                + "certificate if others had access"
+            """
+            the key file \(path) is readable by other users (mode \(mode)); set its mode to 600, and \
+            renew the certificate if the key may have been exposed
+            """
         case .crypto(let operation, let reason): "\(operation) failed: \(reason)"
         }
     }

@@ -25,7 +25,7 @@ enum Digest {
     /// Bytes that nobody can guess.
     static func random(_ count: Int) throws(CertificateError) -> [UInt8] {
         var made = [UInt8](repeating: 0, count: count)
-        guard RAND_bytes(&made, Int32(count)) == 1 else { throw .last("drawing random bytes") }
+        guard RAND_bytes(&made, Int32(count)) == 1 else { throw .last("generating random bytes") }
         return made
     }
 }

@@ -121,7 +121,7 @@ public struct JoinAnswer: Hashable, Sendable {
     public init(decoding bytes: [UInt8]) throws(WireError) {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
-        guard version == 1 else { throw .version(what: "a join answer", found: UInt64(version), newest: 1) }
+        guard version == 1 else { throw .version(what: "a join response", found: UInt64(version), newest: 1) }
         certificate = try reader.blob()
         authority = try reader.blob()
         details = try reader.blob()

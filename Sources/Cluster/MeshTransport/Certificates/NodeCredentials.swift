@@ -43,9 +43,11 @@ public struct NodeCredentials: Sendable {
         let days = certificate.notAfter.since(now).components.seconds / 86_400
         let state =
             certificate.notAfter < now
-            ? "has expired: no other node lets this one in" : "expires in \(days) days"
-        return "this node's certificate \(state); the node that lets nodes join renews it, and must be "
-            + "up before it expires"
+            ? "has expired and other nodes reject it" : "expires in \(days) days"
+        return """
+            this node's certificate \(state); the node that holds the cluster's authority key renews \
+            it and must be running before it expires
+            """
     }
 
     // MARK: Files

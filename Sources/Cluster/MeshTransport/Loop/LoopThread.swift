@@ -70,7 +70,7 @@ package final class LoopThread: @unchecked Sendable {
         self.owner = owner
         let result = uv_loop_init(loop)
         // Without a loop there is no mesh, and nothing was promised yet.
-        precondition(result == 0, "libuv refuses a loop: \(UVError(result))")
+        precondition(result == 0, "cannot create a libuv loop: \(UVError(result))")
         startedAt = uv_now(loop)
         let me = Unmanaged.passUnretained(self).toOpaque()
         uv_async_init(loop, wakeUp) { LoopThread.of($0)?.takeWorkQueue() }
@@ -91,7 +91,7 @@ package final class LoopThread: @unchecked Sendable {
                 Unmanaged<LoopThread>.fromOpaque(raw).takeRetainedValue().run()
             }, context.toOpaque())
         // As above.
-        precondition(started == 0, "the system refuses a thread: \(UVError(started))")
+        precondition(started == 0, "cannot create a thread: \(UVError(started))")
         pthread_detach(thread)
     }
 

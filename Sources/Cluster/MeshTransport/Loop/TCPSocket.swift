@@ -58,7 +58,7 @@ package final class TCPSocket {
     package func dial(_ address: MeshAddress, from source: SocketAddress? = nil) {
         if let source {
             let code = source.withPointer { uv_tcp_bind(handle, $0, 0) }
-            guard code == 0 else { return fail("dialling from \(source.address) failed: \(UVError(code))") }
+            guard code == 0 else { return fail("connecting from \(source.address) failed: \(UVError(code))") }
         }
         if let numeric = SocketAddress(numeric: address) { return dial(numeric) }
         NameLookUp.start(address, on: thread) { [self] result in
@@ -67,7 +67,7 @@ package final class TCPSocket {
             case .success(let found):
                 name = address.host
                 if let chosen = thread.turns.choose(found, of: address.host) { dial(chosen) }
-            case .failure(let error): fail("the name \(address.host) cannot be resolved: \(error)")
+            case .failure(let error): fail("cannot resolve \(address.host): \(error)")
             }
         }
     }
@@ -143,7 +143,7 @@ package final class TCPSocket {
     }
 
     private func ended(_ code: CInt) {
-        guard code == UV_EOF.rawValue else { return fail("the connection broke: \(UVError(code))") }
+        guard code == UV_EOF.rawValue else { return fail("the connection was lost: \(UVError(code))") }
         // libuv reads no more after the end by itself.
         isReading = false
         uv_read_stop(stream)
@@ -171,7 +171,7 @@ package final class TCPSocket {
         let taken = uv_try_write(stream, &buffer, 1)
         if taken == bytes.count { return true }
         guard taken >= 0 || taken == UV_EAGAIN.rawValue else {
-            fail("the connection broke: \(UVError(taken))")
+            fail("the connection was lost: \(UVError(taken))")
             return false
         }
         let request = WriteRequest(UnsafeRawBufferPointer(rebasing: bytes[max(0, Int(taken))...]))
@@ -183,7 +183,7 @@ package final class TCPSocket {
     private func wrote(_ status: CInt) {
         unsent = nil
         guard !isClosing else { return }
-        guard status == 0 else { return fail("the connection broke: \(UVError(status))") }
+        guard status == 0 else { return fail("the connection was lost: \(UVError(status))") }
         owner?.socketWrote()
         if shutsDown { shutDownWhenSent() }
     }

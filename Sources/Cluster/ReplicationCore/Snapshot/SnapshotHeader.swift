@@ -102,15 +102,17 @@ public struct SnapshotHeader: Hashable, Sendable {
         let bytes = try reader.varint().countable("the length of a snapshot")
         let chunkBytes = try reader.count("a chunk", limit: chunkBytesMax)
         guard bytes > 0, chunkBytes > 0, bytes / UInt64(chunkBytes) < UInt64(UInt32.max) else {
-            throw .invalid("\(bytes) bytes in chunks of \(chunkBytes) are no snapshot")
+            throw .invalid("invalid snapshot size: \(bytes) bytes in chunks of \(chunkBytes)")
         }
         guard mark.epoch <= epoch, mark.position > .zero || mark == .origin else {
-            throw .invalid("\(mark) is no place of a log in epoch \(epoch.rawValue)")
+            throw .invalid("\(mark) is not a valid log position in epoch \(epoch.rawValue)")
         }
         let header = SnapshotHeader(
             id: id, partition: partition, epoch: epoch, mark: mark, time: time, epochs: epochs,
             tableFormat: format, byteCount: Int(bytes), chunkBytes: chunkBytes)
-        guard header.epochs == epochs else { throw .invalid("the epochs of a snapshot end at its mark") }
+        guard header.epochs == epochs else {
+            throw .invalid("a snapshot's epochs must end at its log position")
+        }
         return header
     }
 }

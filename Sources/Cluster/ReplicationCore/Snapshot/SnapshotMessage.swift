@@ -135,7 +135,7 @@ public struct SnapshotAnswer: Hashable, Sendable {
 
     public static func decode(_ bytes: [UInt8]) throws(WireError) -> SnapshotAnswer {
         var reader = ByteReader(bytes)
-        try reader.version("snapshot answer", newest: version)
+        try reader.version("snapshot response", newest: version)
         let kind = try reader.byte()
         let partition = try reader.partition()
         let id: UInt64 = try reader.fixed()
@@ -147,10 +147,10 @@ public struct SnapshotAnswer: Hashable, Sendable {
         case 4:
             let raw = try reader.byte()
             guard let reason = Refusal(rawValue: raw) else {
-                throw .unknown(what: "refusal of a snapshot", value: UInt64(raw))
+                throw .unknown(what: "snapshot rejection", value: UInt64(raw))
             }
             body = .refused(reason)
-        default: throw .unknown(what: "snapshot answer", value: UInt64(kind))
+        default: throw .unknown(what: "snapshot response", value: UInt64(kind))
         }
         try reader.finish()
         return SnapshotAnswer(partition, id: id, body)
