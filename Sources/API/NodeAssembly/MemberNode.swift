@@ -30,6 +30,7 @@ public final class MemberNode: Sendable {
     private let settings: Settings
     private let phase = Mutex<Phase>(.stopped)
     private let keepsPeers = Mutex<Task<Void, Never>?>(nil)
+    private let startedHost = Mutex<ActorHost?>(nil)
 
     private struct Settings: Sendable {
         var configuration: NodeConfiguration
@@ -47,6 +48,9 @@ public final class MemberNode: Sendable {
 
     /// Takes requests for any actor of the cluster, as the port does.
     public var requests: any ActorService { service }
+
+    /// The host of this node's actors, for tests; nil until the node is a member.
+    package var host: ActorHost? { startedHost.withLock { $0 } }
 
     /// What this process has moved since its start; nil before it is a member.
     public var traffic: MemberTraffic? {
@@ -159,9 +163,10 @@ public final class MemberNode: Sendable {
             member, store: store, logger: settings.logger,
             makeHost: { driver, carrier in
                 let host = ActorHost(
-                    kinds: settings.kinds, store: driver, settings: settings.configuration.settings,
-                    carrier: carrier, logger: settings.logger,
+                    kinds: settings.kinds, store: driver, clock: settings.configuration.clock,
+                    settings: settings.configuration.settings, carrier: carrier, logger: settings.logger,
                     onFailure: { settings.onFailure(.member(.store($0))) })
+                startedHost.withLock { $0 = host }
                 backups.begin(
                     NodeBackups(
                         host, store, directory.path,
@@ -200,6 +205,17 @@ public final class MemberNode: Sendable {
             await gateway.awaitDeparture(within: end - .now)
         }
         await gateway.stop(within: settings.configuration.stopTimeout)
+        await endMembership()?.stop()
+    }
+
+    /// Simulates a crash for tests: the node hands nothing over and notifies no other node.
+    package func abandon() async {
+        await endMembership()?.abandon()
+        await gateway.stop(within: .zero)
+    }
+
+    /// Cancels the background tasks, and returns the member that the caller must stop.
+    private func endMembership() -> ClusterMember? {
         keepsPeers.withLock { $0 }?.cancel()
         let last = phase.withLock { phase in
             defer { phase = .stopped }
@@ -207,9 +223,10 @@ public final class MemberNode: Sendable {
         }
         switch last {
         case .waiting(let task): task.cancel()
-        case .member(let member): await member.stop()
+        case .member(let member): return member
         case .stopped: break
         }
+        return nil
     }
 }
 

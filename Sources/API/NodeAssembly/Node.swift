@@ -19,6 +19,8 @@ public struct NodeConfiguration: Sendable {
     public var stopTimeout: Duration
     /// Nil for a node alone.
     public var cluster: ClusterConfiguration?
+    /// The clock of actors and their timers. Tests replace it to control time.
+    package var clock: any HostClock = SystemClock()
 
     public init(
         dataDirectory: String = "./apus-data", host: String = "127.0.0.1", port: Int = 7420,
@@ -89,8 +91,8 @@ public final class Node: Sendable {
         storage.polls = configuration.settings.polls
         let store = try PartitionStore.open(storage)
         let host = ActorHost(
-            kinds: kinds, store: SingleNodeStore(store), settings: configuration.settings, logger: logger,
-            onFailure: onFailure)
+            kinds: kinds, store: SingleNodeStore(store), clock: configuration.clock,
+            settings: configuration.settings, logger: logger, onFailure: onFailure)
         do {
             await host.ready()
             let access = try AccessFile(directory: configuration.dataDirectory)
@@ -110,5 +112,12 @@ public final class Node: Sendable {
     public func stop() async throws {
         await gateway.stop(within: stopTimeout)
         try await host.stop()
+    }
+
+    /// Simulates a crash for tests: actors are not saved and pending requests get no response.
+    package func abandon() async {
+        host.abandon()
+        await gateway.stop(within: .zero)
+        try? store.close()
     }
 }
