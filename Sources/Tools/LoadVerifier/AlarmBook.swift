@@ -53,7 +53,7 @@ package struct AlarmBook: Sendable {
             return verdict.lose("\(actor): expected a timer, found nothing")
         }
         if records[number].outcome == .refused {
-            verdict.double("\(actor): expected no timer, as it was refused, found one")
+            verdict.double("\(actor): expected no timer because the request was rejected, found one")
         }
         let due = end.setAt + UInt64(records[number].delayMillis) * 1_000
         if end.dueAt != due {

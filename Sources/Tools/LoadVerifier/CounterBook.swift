@@ -38,11 +38,11 @@ package struct CounterBook: Sendable {
         let range = before..<total
         let overlaps = before < 0 || counters[counter].ranges.contains { $0.overlaps(range) }
         if overlaps {
-            verdict.lose("\(actor): +\(amount) answered \(total), over what others have answered already")
+            verdict.lose("\(actor): +\(amount) returned \(total), which overlaps an earlier response")
         }
         if before < floor {
             verdict.contradict(
-                "\(actor): +\(amount) expected above \(floor), which was answered before, found \(total)")
+                "\(actor): +\(amount) expected more than the earlier response \(floor), found \(total)")
         }
         counters[counter].ranges.insert(joining: max(0, before)..<max(0, total))
     }

@@ -29,7 +29,11 @@ package struct EffectBook: Sendable {
         judged += 1
         let found = keys[path]?.count ?? 0
         let expected = happens ? 1 : 0
-        if found < expected { verdict.lose("effect \(path): expected one, found none outside") }
-        if found > expected { verdict.double("effect \(path): expected \(expected), found \(found) outside") }
+        if found < expected {
+            verdict.lose("effect \(path): expected one call to the mock services, found none")
+        }
+        if found > expected {
+            verdict.double("effect \(path): expected \(expected) calls to the mock services, found \(found)")
+        }
     }
 }

@@ -131,7 +131,7 @@ package struct LoadBook: Sendable {
                 continue
             }
             guard end.runStatus == "completed" else {
-                verdict.leave("\(name): expected its run completed, found \(end.runStatus)")
+                verdict.leave("\(name): expected a completed run, found \(end.runStatus)")
                 continue
             }
             if end.status != expected { verdict.lose("\(name): expected \(expected), found \(end.status)") }

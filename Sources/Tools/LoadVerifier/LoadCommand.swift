@@ -6,91 +6,101 @@ import OperatorCommands
 public struct LoadCommand: AsyncParsableCommand {
     public static let configuration = CommandConfiguration(
         commandName: "apus-load",
-        abstract: "Puts load on nodes, and proves that whatever they acknowledged is there, once.",
+        abstract: "Generate load and verify that every acknowledged operation took effect exactly once.",
         discussion: """
-            The node is one that serves the announced programs:
+            Run it against a node that serves the example actors:
               announced serve --data /tmp/load &
               apus-load --seconds 60
-            or some nodes of a cluster, of which any may die meanwhile:
+            or against several nodes of a cluster:
               apus-load --node http://a:7420 --node http://b:7420
-            Kill and restart it meanwhile as you like. A call without an answer is
-            repeated under the same identity for --patience seconds, so it happens
-            once; after that its outcome counts as unknown. Then every actor is read
-            back and compared with what the model expects: counters with the sum of their
-            changes, ledgers with the transfers that were paid, timers with their due
-            times, and with --outside the recorded effects with their idempotency keys. The
-            answers of each counter must be linearizable. Each load uses actors of its own,
-            whose keys begin with the name above the table.
 
-            Many actors, or ten thousand workflows that sleep while you kill a node:
+            You can kill and restart nodes during the test. A call that gets no response is retried \
+            with the same request ID for --patience seconds, after which its outcome counts as \
+            unknown. Finally, every actor is read back and compared with a model: counters with the \
+            sum of their changes, ledgers with the paid transfers, timers with their due times and, \
+            with --outside, recorded effects with their idempotency keys. Each counter's responses \
+            must be linearizable. Every test uses new actors, whose keys start with the name printed \
+            above the results.
+
+            To test many actors, or 10,000 workflows that sleep while you kill a node:
               apus-load --actors 100000 --operations 300000 --in-flight 500
               apus-load --timers 10000 --timers-from 40 --timers-until 60 --operations 0
 
             Exit codes:
-              0   everything that was acknowledged is there, once
-              1   something was lost, doubled, too early or contradictory; the lines below
-                  the table say what, and how to ask the same again
-              64  wrong arguments
-              69  no such node can be reached, or it stopped answering for good
-              75  no verdict: nothing was acknowledged, or not all runs came to their end
+              0   every acknowledged operation took effect exactly once
+              1   an operation was lost, duplicated, early or inconsistent; the output
+                  lists the violations and the command that repeats the test
+              64  invalid arguments
+              69  no suitable node is reachable, or it stopped responding permanently
+              75  inconclusive: nothing was acknowledged, or some runs did not finish
             """)
 
     @Option(
         name: .customLong("node"),
         help: ArgumentHelp(
-            "Where a node listens; once for each of several nodes of a cluster. Environment: APUS_NODE, with "
-                + "commas between several.", valueName: "url"))
+            "A node's URL. Repeat for several nodes of a cluster. Environment: APUS_NODE (comma-separated).",
+            valueName: "url"))
     var nodes: [NodeLocation] = Self.environment.flatMap(Self.locations) ?? [.standard]
 
-    @Option(help: "Which operations, in which order: the same seed asks the same.")
+    @Option(help: "The random seed. The same seed generates the same operations.")
     var seed: UInt64 = 1
 
-    @Option(help: "How many counters; each is changed once before any is changed again.")
+    @Option(help: "The number of counters. Each is changed once before any is changed again.")
     var actors = 100
 
-    @Option(help: "How long; without --operations, 10 seconds.")
+    @Option(help: "The test duration in seconds (default: 10, unless you pass --operations).")
     var seconds: Double?
 
-    @Option(help: "How many calls at the most, timers aside; 0 for timers only.")
+    @Option(help: "The maximum number of calls, excluding timers. Pass 0 to test only timers.")
     var operations: Int?
 
-    @Option(help: "How many calls wait for their reply at once.")
+    @Option(help: "The number of concurrent calls.")
     var inFlight = 64
 
-    @Option(help: "Of a hundred calls, those that change a counter by a message and wait for its completion.")
+    @Option(
+        help: """
+            The percentage of calls that change a counter by sending a message and waiting for its \
+            completion.
+            """)
     var requests = 20
 
-    @Option(help: "Of a hundred calls, those that change a counter over plain HTTP under an idempotency key.")
+    @Option(help: "The percentage of calls that change a counter over plain HTTP with an idempotency key.")
     var keyed = 5
 
-    @Option(help: "Of a hundred calls, those that move money between two accounts, by message or workflow.")
+    @Option(
+        help: "The percentage of calls that transfer money between two accounts, by message or by workflow.")
     var transfers = 5
 
-    @Option(help: "How many accounts a bank has; it closes after 50 transfers for each.")
+    @Option(help: "The number of accounts per bank. A bank closes after 50 transfers per account.")
     var accounts = 50
 
-    @Option(help: "Of a hundred calls, those that decide about a new order (outside-world must run).")
+    @Option(help: "The percentage of calls that approve or reject a new order. Requires outside-world.")
     var orders = 0
 
-    @Option(help: "How many workflows sleep, and record when they woke.")
+    @Option(help: "The number of workflows that sleep and record when they wake.")
     var timers = 0
 
-    @Option(help: ArgumentHelp("When the first of them is due.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("The time at which the first timer is due.", valueName: "seconds"))
     var timersFrom = 0.0
 
-    @Option(help: ArgumentHelp("When the last is due; as long as the load if absent.", valueName: "seconds"))
+    @Option(
+        help: ArgumentHelp(
+            "The time at which the last timer is due (default: the test duration).", valueName: "seconds"))
     var timersUntil: Double?
 
     @Option(
         help: ArgumentHelp(
-            "Where the nodes' outside-world listens: timers ring there, and effects are compared.",
+            """
+            The URL of the nodes' mock services (outside-world). Timers call them, and the recorded \
+            effects are verified.
+            """,
             valueName: "url"))
     var outside: NodeLocation?
 
-    @Option(help: ArgumentHelp("How long a call is repeated, and an order may take.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("How long to retry a call or wait for an order.", valueName: "seconds"))
     var patience = 60.0
 
-    @Flag(help: "Print one JSON object in place of the table.")
+    @Flag(help: "Print one JSON object instead of the table.")
     var json = false
 
     public init() {}
@@ -100,26 +110,27 @@ public struct LoadCommand: AsyncParsableCommand {
             if !isRight { throw ValidationError(sentence) }
         }
         if let text = Self.environment, Self.locations(text) == nil {
-            throw ValidationError("APUS_NODE is \"\(text)\", needed is http://HOST:PORT")
+            throw ValidationError("APUS_NODE is \"\(text)\"; expected http://HOST:PORT")
         }
-        try check(1...1_000_000 ~= actors, "--actors must be 1 to 1000000")
-        try check(1...5_000 ~= inFlight, "--in-flight must be 1 to 5000")
-        try check(seconds.map { 0.1...86_400 ~= $0 } ?? true, "--seconds must be 0.1 to 86400")
-        try check(operations.map { 0...100_000_000 ~= $0 } ?? true, "--operations must be 0 to 100000000")
-        try check(0...100 ~= requests, "--requests must be 0 to 100")
-        try check(0...100 ~= orders, "--orders must be 0 to 100")
-        try check(0...100 ~= keyed, "--keyed must be 0 to 100")
-        try check(0...100 ~= transfers, "--transfers must be 0 to 100")
+        try check(1...1_000_000 ~= actors, "--actors must be between 1 and 1000000")
+        try check(1...5_000 ~= inFlight, "--in-flight must be between 1 and 5000")
+        try check(seconds.map { 0.1...86_400 ~= $0 } ?? true, "--seconds must be between 0.1 and 86400")
+        try check(
+            operations.map { 0...100_000_000 ~= $0 } ?? true, "--operations must be between 0 and 100000000")
+        try check(0...100 ~= requests, "--requests must be between 0 and 100")
+        try check(0...100 ~= orders, "--orders must be between 0 and 100")
+        try check(0...100 ~= keyed, "--keyed must be between 0 and 100")
+        try check(0...100 ~= transfers, "--transfers must be between 0 and 100")
         try check(
             requests + keyed + transfers + orders <= 100,
-            "--requests, --keyed, --transfers and --orders are more than 100 together")
-        try check(2...10_000 ~= accounts, "--accounts must be 2 to 10000")
-        try check(0...100_000 ~= timers, "--timers must be 0 to 100000")
-        try check(0...86_400 ~= timersFrom, "--timers-from must be 0 to 86400 seconds")
+            "--requests, --keyed, --transfers and --orders must not add up to more than 100")
+        try check(2...10_000 ~= accounts, "--accounts must be between 2 and 10000")
+        try check(0...100_000 ~= timers, "--timers must be between 0 and 100000")
+        try check(0...86_400 ~= timersFrom, "--timers-from must be between 0 and 86400 seconds")
         try check(
             timersFrom...max(timersFrom, 86_400) ~= lastTimer,
-            "--timers-until must be --timers-from to 86400 seconds")
-        try check(1...3_600 ~= patience, "--patience must be 1 to 3600 seconds")
+            "--timers-until must be between --timers-from and 86400 seconds")
+        try check(1...3_600 ~= patience, "--patience must be between 1 and 3600 seconds")
     }
 
     private var lastTimer: Double { timersUntil ?? max(timersFrom, seconds ?? 10) }
@@ -173,7 +184,10 @@ public struct LoadCommand: AsyncParsableCommand {
         for kind in kinds where !status.kinds.contains(kind) {
             throw LoadFailure(
                 description:
-                    "the node at \(node) has no kind \"\(kind)\"; start one with the announced programs")
+                    """
+                    the node at \(node) has no kind "\(kind)"; start a node that serves the example \
+                    actors (`announced`)
+                    """)
         }
     }
 
@@ -186,7 +200,7 @@ public struct LoadCommand: AsyncParsableCommand {
                 return (node, try connection.decode(StatusDocument.self, from: answer))
             } catch { if index == nodes.count - 1 { throw error } }
         }
-        throw ValidationError("--node is needed")
+        throw ValidationError("--node is required")
     }
 
     /// Addresses with commas between them; nil if one of them is none.
@@ -222,8 +236,10 @@ public struct LoadCommand: AsyncParsableCommand {
             return complain("\r\u{1B}[K\(progress.elapsed.components.seconds) s: \(stage)")
         }
         complain(
-            "\r\u{1B}[K\(progress.elapsed.components.seconds) s: \(progress.calls) calls, "
-                + "\(progress.acknowledged) acknowledged, \(progress.unanswered) under way")
+            """
+            \r\u{1B}[K\(progress.elapsed.components.seconds) s: \(progress.calls) calls, \
+            \(progress.acknowledged) acknowledged, \(progress.unanswered) in flight
+            """)
     }
 
     private static func complain(_ text: String) { FileHandle.standardError.write(Data(text.utf8)) }

@@ -35,10 +35,10 @@ package struct LoadReport: Sendable {
     package var throughput: Int { seconds > 0 ? Int(Double(book.acknowledged) / seconds) : 0 }
 
     package var conclusion: String {
-        if !verdict.isClean { return "NOT everything that was acknowledged is there once" }
-        if verdict.undecided > 0 { return "undecided: not all runs came to their end" }
-        if book.acknowledged == 0 { return "undecided: nothing was acknowledged" }
-        return "everything that was acknowledged is there, once"
+        if !verdict.isClean { return "FAILED: not every acknowledged operation took effect exactly once" }
+        if verdict.undecided > 0 { return "inconclusive: some runs did not finish" }
+        if book.acknowledged == 0 { return "inconclusive: nothing was acknowledged" }
+        return "every acknowledged operation took effect exactly once"
     }
 
     /// 0 only if nothing was lost or doubled, and that is known.
@@ -58,17 +58,17 @@ package struct LoadReport: Sendable {
         table.add(["acknowledged", String(book.acknowledged)])
         bad("errors", book.refused, .yellow)
         bad("outcome unknown", book.unknown, .yellow)
-        if book.halted > 0 { table.add(["refused by parked actors", String(book.halted)]) }
+        if book.halted > 0 { table.add(["rejected by parked actors", String(book.halted)]) }
         bad("lost", verdict.lost, .red)
         bad("doubled", verdict.doubled, .red)
         bad("undecided", verdict.undecided, .yellow)
         table.add([TextTable.Cell("linearizable"), answer(verdict.isLinearizable)])
         table.add(["counters read back", String(book.counters.countersJudged)])
-        table.add(["acknowledged for them", String(book.counters.acknowledgedTotal)])
-        table.add(["found in them", String(book.counters.foundTotal)])
+        table.add(["acknowledged total", String(book.counters.acknowledgedTotal)])
+        table.add(["stored total", String(book.counters.foundTotal)])
         if book.transfers.count > 0 {
             table.add(["transfers paid", String(book.transfers.count(.paid))])
-            table.add(["overdrafts refused", String(book.transfers.count(.overdrawn))])
+            table.add(["overdrafts rejected", String(book.transfers.count(.overdrawn))])
             table.add(["money expected", String(book.transfers.moneyExpected)])
             table.add(["money found", String(book.transfers.moneyFound)])
         }
@@ -89,9 +89,9 @@ package struct LoadReport: Sendable {
         }
         table.add(["throughput", "\(throughput)/s"])
         var lines = table.lines(style)
-        if let refusal = book.firstRefusal { lines.append("the first error: \(refusal)") }
+        if let refusal = book.firstRefusal { lines.append("first error: \(refusal)") }
         lines += verdict.findings
-        if !verdict.isClean, let command { lines.append("the same again: \(command)") }
+        if !verdict.isClean, let command { lines.append("to repeat this test: \(command)") }
         lines.append(style(exitCode == 0 ? .green : .red, conclusion))
         return lines
     }

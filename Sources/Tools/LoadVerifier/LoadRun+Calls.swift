@@ -66,7 +66,7 @@ extension LoadRun {
         case "true": return .acknowledged(total: 0)
         case "false": return .overdrawn
         default:
-            throw LoadFailure(description: "the node answered a transfer with \(isPaid?.text ?? "nothing")")
+            throw LoadFailure(description: "a transfer returned \(isPaid?.text ?? "nothing")")
         }
     }
 
@@ -77,7 +77,7 @@ extension LoadRun {
         let deadline = ContinuousClock.now + settings.patience
         var pause = Duration.milliseconds(20)
         var place = counter
-        var last = "no answer within \(settings.patience)"
+        var last = "no response within \(settings.patience)"
         while ContinuousClock.now < deadline {
             do throws(HTTPFailure) {
                 let reply = try await callers[place % callers.count].send(
@@ -127,13 +127,13 @@ extension Payload {
     func members() throws -> [String: Payload] {
         do throws(JSONError) {
             return try JSONSlice.members(of: bytes.span).mapValues { $0.payload(in: bytes.span) }
-        } catch { throw LoadFailure(description: "the node answered \(text): \(error)") }
+        } catch { throw LoadFailure(description: "the node returned \(text): \(error)") }
     }
 
     func whole(_ member: String? = nil) throws -> Int {
         let value = try member.map { try members()[$0] ?? .null } ?? self
         guard let number = JSONSlice(place: 0..<value.bytes.count).integer(in: value.bytes.span) else {
-            throw LoadFailure(description: "the node answered \(value.text) in place of a total")
+            throw LoadFailure(description: "the node returned \(value.text) instead of a total")
         }
         return Int(number)
     }

@@ -89,7 +89,7 @@ extension LoadRun {
         } catch ClientError.actor(let error) where error.code == "action_not_found" {
             return nil
         } catch let error as ClientError {
-            throw LoadFailure(description: "the ledger of account \(number) cannot be read back: \(error)")
+            throw LoadFailure(description: "cannot read back the ledger of account \(number): \(error)")
         }
     }
 
@@ -100,7 +100,7 @@ extension LoadRun {
         let due = start + settings.timersDue.upperBound
         while ContinuousClock.now < due {
             let rest = (due - ContinuousClock.now).components.seconds + 1
-            stage.withLock { $0 = "waiting for timers, the last is due in \(rest) s" }
+            stage.withLock { $0 = "waiting for timers; the last is due in \(rest) s" }
             try await Task.sleep(for: min(.seconds(1), due - ContinuousClock.now))
         }
         let deadline = due + settings.patience
@@ -114,7 +114,7 @@ extension LoadRun {
                     let actor = book.address("verifyAlarm", number)
                     book.alarms.judge(number, actor, ends[number]?.alarm, &book.verdict)
                     if let status = ends[number]?.runStatus, status != "completed" {
-                        book.verdict.leave("\(actor): expected its run completed, found \(status)")
+                        book.verdict.leave("\(actor): expected a completed run, found \(status)")
                     }
                 }
             }
@@ -164,17 +164,17 @@ extension LoadRun {
     /// happen.
     private func effects(_ prefix: String, isWanted: Bool) async throws -> EffectBook? {
         guard isWanted, let outside else { return nil }
-        stage.withLock { $0 = "reading what happened outside" }
+        stage.withLock { $0 = "reading the effects recorded by the mock services" }
         let caller = HTTPCaller(host: outside.host, port: outside.port)
         do throws(HTTPFailure) {
             let reply = try await caller.send(.GET, "/_calls?prefix=\(prefix)", timeout: .seconds(60))
-            guard reply.isSuccess else { throw .brokenOff("its status is \(reply.status)") }
+            guard reply.isSuccess else { throw .brokenOff("it returned status \(reply.status)") }
             do {
                 return EffectBook(
                     try JSONDecoder().decode([EffectBook.Call].self, from: Data(reply.body)))
             } catch { throw .brokenOff("\(error)") }
         } catch {
-            throw LoadFailure(description: "the outside world at \(outside) cannot be asked: \(error)")
+            throw LoadFailure(description: "cannot query the mock services at \(outside): \(error)")
         }
     }
 
@@ -214,7 +214,7 @@ extension LoadRun {
         } catch ClientError.actor(let error) where error.code == "not_found" {
             return nil
         } catch let error as ClientError {
-            throw LoadFailure(description: "\(kind) \(number) cannot be read back: \(error)")
+            throw LoadFailure(description: "cannot read back \(kind) \(number): \(error)")
         }
     }
 

@@ -182,7 +182,7 @@ package struct TransferBook: Sendable {
                 if balance < 0 { verdict.double("\(name): expected 0 or more, found \(balance) spent") }
             }
             guard balance != account.balance else { continue }
-            let sentence = "\(name): expected \(balance) by its ledger, found \(account.balance)"
+            let sentence = "\(name): expected \(balance) according to its ledger, found \(account.balance)"
             if account.balance < balance { verdict.lose(sentence) } else { verdict.double(sentence) }
         }
         return sides

@@ -204,7 +204,7 @@ struct DoctorTests {
         let before = try Self.files(place)
         let whole = try StoreExamination(of: place)
         #expect(whole.actors == 5 && whole.faults.isEmpty, "\(whole.faults)")
-        #expect(DoctorCommand.lines(whole).last == "All of it is whole: start the node.")
+        #expect(DoctorCommand.lines(whole).last == "No problems found. You can start the node.")
         #expect(try Self.files(place) == before)
 
         let witness = place + "/lanes/0/witness"

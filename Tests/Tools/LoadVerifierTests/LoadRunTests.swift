@@ -156,8 +156,8 @@ struct LoadRunTests {
         await gateway.stop(within: .zero)
         let text = report.lines(.plain).joined(separator: "\n")
         for words in [
-            "calls", "latency p99", "throughput", "doubled: counter/load-1", "expected", "NOT everything",
-            "the same again: apus-load --seed 1",
+            "calls", "latency p99", "throughput", "doubled: counter/load-1", "expected", "FAILED: not",
+            "to repeat this test: apus-load --seed 1",
         ] {
             #expect(text.contains(words), "\(text)")
         }

@@ -22,7 +22,7 @@ struct ActorTextTests {
         let now = Instant(seconds: list.actors[0].createdAt.seconds + 2_700)
         #expect(
             ActorText.list(list, kind: nil, now: now, .plain) == [
-                "ACTOR          RUN         FOR  WAITS FOR                STATE",
+                "ACTOR          RUN         FOR  WAITING FOR              STATE",
                 #"counter/c%201  waiting  5m 00s  a message in "requests"  {"count":6}"#,
                 "note/", "more: add --after note/",
             ])
@@ -43,7 +43,7 @@ struct ActorTextTests {
             """)
         #expect(
             ActorText.show(actor, now: Self.now, .plain) == [
-                "counter/c", "  created     2026-11-23 03:00:00 UTC", "  in memory   no, it hibernates",
+                "counter/c", "  created     2026-11-23 03:00:00 UTC", "  in memory   no (hibernating)",
                 "  queues      requests (3)", #"  input       {"b":[1.5,true]}"#,
                 #"  state       {"a":9007199254740993,"z":"\#(String(repeating: "x", count: 100))"}"#,
             ])
@@ -61,8 +61,8 @@ struct ActorTextTests {
             status, at: .standard, now: Instant(seconds: status.startedAt.seconds + 93_600), .plain)
         #expect(lines[0] == "node 1 at http://127.0.0.1:7420  serving")
         #expect(lines[1] == "  up          1d 02h, since 2026-11-23 03:00:00 UTC")
-        #expect(lines.contains("  requests    13, of which 2 were answered from the record"))
-        #expect(lines.contains("  backlog     20 KiB durable and not yet in the tables"))
+        #expect(lines.contains("  requests    13 (2 duplicates)"))
+        #expect(lines.contains("  backlog     20 KiB durable but not yet applied"))
     }
 
     @Test(arguments: [

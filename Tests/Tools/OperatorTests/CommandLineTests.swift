@@ -104,21 +104,20 @@ struct CommandLineTests {
 
     @Test func helpSaysTheExitCodes() {
         let help = OperatorCommand.helpMessage()
-        for text in ["0   done", "1   the node says no", "64  wrong arguments", "69  no node can be reached"]
-        {
+        for text in ["0   success", "1   the request failed", "64  invalid", "69  the node is unreachable"] {
             #expect(help.contains(text))
         }
     }
 
     @Test func failuresAreSentencesWithAnExitCode() {
-        let away = OperatorFailure.unreachable(.standard, .unreachable("nothing listens there"))
+        let away = OperatorFailure.unreachable(.standard, .unreachable("connection refused"))
         #expect(away.exitCode == 69)
         #expect(
-            away.description == "there is no node at http://127.0.0.1:7420 (nothing listens there); "
-                + "start one, or name another with --node URL or APUS_NODE")
+            away.description == "cannot connect to http://127.0.0.1:7420 (connection refused); "
+                + "start a node, or specify another one with --node URL or APUS_NODE")
         let no = OperatorFailure.refused(.kindNotFound("x", known: ["b", "a"]))
         #expect(no.exitCode == 1)
-        #expect(no.description == "unknown actor kind \"x\"; known are: a, b")
+        #expect(no.description == "unknown actor kind \"x\"; expected one of: a, b")
     }
 
     @Test func aNodeThatIsNotThereIsUnreachable() async {

@@ -37,7 +37,7 @@ struct RunTextTests {
         #expect(
             look.lines(now: Self.now, .plain) == [
                 "order/o-1/a%20b  waiting for 1m 34s",
-                #"  waits for   a message in "approval""#,
+                #"  waiting for a message in "approval""#,
                 "  started     2026-11-23 03:43:25 UTC",
                 "  in memory   yes",
                 "  queues      approval (2)",
@@ -114,15 +114,15 @@ struct RunTextTests {
 
     @Test(arguments: [
         (
-            #""status":"sleeping","since":"2026-11-23T03:43:26.424Z","waitingFor":"its time""#,
+            #""status":"sleeping","since":"2026-11-23T03:43:26.424Z","waitingFor":"a timer""#,
             #"{"sequence":1,"path":"nap","kind":"sleep","at":"2026-11-23T03:43:26.424Z","status":"sleeping","#
                 + #""until":"2026-11-25T07:45:00.000Z"}"#,
-            "  waits for   its time, until 2026-11-25 07:45:00 UTC (in 2d 04h)"
+            "  waiting for a timer, until 2026-11-25 07:45:00 UTC (in 2d 04h)"
         ),
         (
             #""status":"running","since":"2026-11-23T03:44:59.500Z","waitingFor":"step \"a\", attempt 2""#,
             "",
-            #"  now in      step "a", attempt 2"#
+            #"  executing   step "a", attempt 2"#
         ),
         (
             #""status":"stalled","since":"2026-11-23T03:44:59.500Z","reason":"the history has\nno \"a\"""#,
@@ -145,14 +145,14 @@ struct RunTextTests {
             #""status":"quarantined","since":"2026-11-23T03:44:59.500Z","reason":"turn \"add\": overflow","#
                 + #""strikes":[{"at":"2026-11-23T03:44:58.500Z","reason":"the code of run: overflow"}]"#,
             "",
-            "  strike      2026-11-23 03:44:58 UTC: the code of run: overflow"
+            "  fault       2026-11-23 03:44:58 UTC: the code of run: overflow"
         ),
         (
             #""status":"running","since":"2026-11-23T03:44:59.500Z","#
                 + #""steering":[{"at":"2026-11-23T03:44:58.500Z","command":"recover","by":"ada","#
                 + #""outcome":"the run's code goes over its history again"}]"#,
             "",
-            "  steered     2026-11-23 03:44:58 UTC by ada: the run's code goes over its history again"
+            "  command     2026-11-23 03:44:58 UTC by ada: the run's code goes over its history again"
         ),
         (
             #""status":"completed","since":"2026-11-23T03:43:29.717Z""#, "",
@@ -170,9 +170,9 @@ struct RunTextTests {
         let first = try Self.look(run: Self.waiting, entries: Self.retriedStep)
         #expect(
             changes.take(first, now: Self.now, .plain) == [
-                "03:43:26.417  validate-order  step completed in 700 ms, 3 tries"
+                "03:43:26.417  validate-order  step completed in 700 ms, 3 attempts"
                     + "  2 times Refused: answered 500",
-                #"03:43:26.424  run waiting, waits for a message in "approval""#,
+                #"03:43:26.424  run waiting, waiting for a message in "approval""#,
             ])
         #expect(changes.take(first, now: Self.now, .plain) == [])
         let ended =

@@ -42,7 +42,7 @@ extension ProcessTests {
                 let told = try await Self.apus(
                     ["runs", "recover", "--kind", "rogue", "--status", "quarantined", "--by", "ada"],
                     at: again)
-                #expect(told.contains("\(count) changed, 0 left as they are, 0 refused"), "\(told)")
+                #expect(told.contains("\(count) changed, 0 unchanged, 0 rejected"), "\(told)")
                 try await trial.moved(to: { _ in again }).recover(RogueCell.all)
                 let one = try await Self.apus(["runs", "show", "rogue", "body-overflow"], at: again)
                 #expect(one.contains("completed for") && one.contains(" by ada: "), "\(one)")

@@ -39,7 +39,7 @@ struct SteeringPageTests {
         _ = try await terminal.type("outside-world --listen 127.0.0.1:7500 &")
         _ = try await terminal.type(serve)
         let early = try await terminal.type("\(runs) await order o --input null --timeout 1s")
-        #expect(early == "apus: the time is over")
+        #expect(early == "apus: timed out")
         let watching = try terminal.start("\(runs) watch order o")
         let waiting = try terminal.start("\(runs) await --kind order")
         _ = try await watching.line(containing: "packed")
@@ -53,7 +53,8 @@ struct SteeringPageTests {
         #expect(try await watching.waitForEnd() == .exited(0), "\(watching.output.text)")
         #expect(try await waiting.waitForEnd() == .exited(0))
         #expect(
-            waiting.output.text == "order/o  \"1000 cents, shipped in a box\"\n1 completed, 0 ended otherwise"
+            waiting.output.text
+                == "order/o  \"1000 cents, shipped in a box\"\n1 completed, 0 did not complete"
         )
     }
 }

@@ -60,7 +60,7 @@ extension ActorError {
     fileprivate static let noTokens = ActorError(
         "no_tokens", "this node does not store tokens", group: "access")
     static let tokenNeeded = ActorError(
-        "unauthenticated", "authentication is required; send the header Authorization: Bearer TOKEN",
+        "unauthenticated", "authentication is required: send the header Authorization: Bearer TOKEN",
         group: "access")
     static let tokensUnread = ActorError(
         "unavailable", "the node has not loaded its tokens yet; try again shortly",

@@ -34,7 +34,7 @@ struct ActorRestore {
             }
         }
         guard image.head != nil, image.run?.status != .destroyed else {
-            throw .ended("the backup \(name) has no actor \(address); --at chooses another backup")
+            throw .ended("backup \(name) does not contain actor \(address); choose another backup with --at")
         }
         return image
     }
@@ -42,10 +42,10 @@ struct ActorRestore {
     /// What the last restore has replaced.
     func replacedImage() async throws(OperatorFailure) -> ActorImage {
         guard let path = try await replaced().imageToUndo else {
-            throw .ended("\(folder.path) knows of no restore of \(address)")
+            throw .ended("\(folder.path) has no record of a restore of \(address)")
         }
         do { return try ActorImage.decode(Array(Data(contentsOf: URL(filePath: path)))) } catch {
-            throw .ended("\(path) cannot be read: \(error)")
+            throw .ended("cannot read \(path): \(error)")
         }
     }
 
@@ -63,7 +63,11 @@ struct ActorRestore {
         for number in UInt64(0)... {
             let text = try await steer(.readImage(piece: number)).detail
             guard let piece = try? ActorImage.decode(Array(Data(base64Encoded: text) ?? Data())) else {
-                throw .ended("the node's image of \(address) cannot be read: use the `apus` of its release")
+                throw .ended(
+                    """
+                    cannot decode the node's image of \(address); use the `apus` tool from the node's \
+                    release
+                    """)
             }
             image.head = image.head ?? piece.head
             image.items += piece.items
@@ -106,7 +110,7 @@ struct ActorRestore {
         let pieces = image.pieces.map { $0.encoded() }
         guard pieces.allSatisfy({ $0.count <= pieceBytesMax }) else {
             throw .ended(
-                "the actor has an input, a message or a result of more than 3 MB, the limit of a restore")
+                "cannot restore the actor: an input, a message or a result exceeds the limit of 3 MB")
         }
         return pieces
     }
@@ -160,21 +164,25 @@ extension ActorImage {
 
     /// For the operator who is to decide.
     var summary: [String] {
-        guard let head else { return ["  there was no such actor"] }
+        guard let head else { return ["  the actor did not exist"] }
         func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
         let state = String(decoding: WrittenDate.asText(head.state), as: UTF8.self)
         var lines = [
             "  state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
-            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : "under way")",
+            "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : "in progress")",
             "  history   \(count(.history))", "  messages  \(count(.message))",
             "  database  \(Phrases.bytes(UInt64(max(0, count(.page) - 1) * PageDelta.pageBytes)))",
         ]
         if run?.status.hasEnded != true {
-            lines.append("its run goes on from there: later steps and messages to other actors happen again")
+            lines.append(
+                """
+                the run will continue from this point: later steps and messages to other actors will \
+                be repeated
+                """)
             lines.append(
                 "they reuse their idempotency keys, even for new messages, until `apus runs restart`")
         }
-        return lines + items.compactMap(\.openCall).map { "its open call of \($0) is made again" }
+        return lines + items.compactMap(\.openCall).map { "its pending call to \($0) will be repeated" }
     }
 }
 

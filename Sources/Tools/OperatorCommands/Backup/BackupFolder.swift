@@ -41,7 +41,7 @@ struct BackupFolder: Sendable {
     func make() throws(OperatorFailure) {
         do { try FileManager.default.createDirectory(atPath: parts, withIntermediateDirectories: true) } catch
         {
-            throw .ended("\(path) cannot be made: \(error.localizedDescription)")
+            throw .ended("cannot create \(path): \(error.localizedDescription)")
         }
     }
 
@@ -54,7 +54,7 @@ struct BackupFolder: Sendable {
         do {
             return try FileManager.default.contentsOfDirectory(atPath: path)
                 .filter { $0.hasSuffix("Z.json") }.map { String($0.dropLast(5)) }.sorted()
-        } catch { throw .ended("\(path) cannot be read: \(error.localizedDescription)") }
+        } catch { throw .ended("cannot read \(path): \(error.localizedDescription)") }
     }
 
     /// The last backup that is no younger than a time, which may be cut off anywhere: a day, an hour.
@@ -63,13 +63,18 @@ struct BackupFolder: Sendable {
         var wanted: String?
         if let time {
             guard let plain = Self.plain(time) else {
-                throw .ended("\"\(time)\" is no time in UTC such as 2027-01-31 or \"2027-01-31 14:30\"")
+                throw .ended(
+                    """
+                    "\(time)" is not a valid time; expected a UTC time such as 2027-01-31 or \
+                    "2027-01-31 14:30"
+                    """)
             }
             wanted = plain + "~"
         }
         guard let name = known.last(where: { name in wanted.map { name <= $0 } ?? true }) else {
             throw .ended(
-                known.isEmpty ? "there is no backup in \(path)" : "the first backup in \(path) is \(known[0])"
+                known.isEmpty
+                    ? "there is no backup in \(path)" : "the earliest backup in \(path) is \(known[0])"
             )
         }
         return name
@@ -96,16 +101,17 @@ struct BackupFolder: Sendable {
         struct Head: Decodable { var format: Int }
         let file = "\(path)/\(name).json"
         guard let data = FileManager.default.contents(atPath: file) else {
-            throw .ended("\(file) cannot be read")
+            throw .ended("cannot read \(file)")
         }
         do {
             let format = try JSONDecoder().decode(Head.self, from: data).format
             guard format <= BackupManifest.formatNewest else {
-                throw OperatorFailure.ended("\(file) was made by a newer release: use its `apus`")
+                throw OperatorFailure.ended(
+                    "\(file) was created by a newer release; use that release's `apus` tool")
             }
             return try JSONDecoder().decode(BackupManifest.self, from: data)
         } catch let failure as OperatorFailure { throw failure } catch {
-            throw .ended("\(file) is no backup: \(error)")
+            throw .ended("\(file) is not a valid backup: \(error)")
         }
     }
 
@@ -122,7 +128,7 @@ struct BackupFolder: Sendable {
                 try new.close()
             }
             guard rename(file + ".new", file) == 0 else { throw CocoaError(.fileWriteUnknown) }
-        } catch { throw .ended("\(path) cannot be written: \(error.localizedDescription)") }
+        } catch { throw .ended("cannot write \(path): \(error.localizedDescription)") }
         return time
     }
 
@@ -133,7 +139,7 @@ struct BackupFolder: Sendable {
         for name in known.suffix(count) {
             do { used.formUnion(try manifest(name).parts.map(\.fileName)) } catch {
                 // Nobody knows which tables it has, so all stay.
-                throw .ended("nothing is deleted: \(error)")
+                throw .ended("no backups were deleted: \(error)")
             }
         }
         for name in known.dropLast(count) {

@@ -93,7 +93,7 @@ final class BackupRun: Sendable {
                 obstacle = error.message
             }
         }
-        throw OperatorFailure.ended("no backup: \(obstacle)")
+        throw OperatorFailure.ended("the backup failed: \(obstacle)")
     }
 
     private func attemptCut(_ obstacle: inout String) async throws -> Cut? {
@@ -118,7 +118,7 @@ final class BackupRun: Sendable {
             isHeld = isHeld && flow.held
         }
         guard let description, isHeld else {
-            obstacle = "the nodes took too long to keep their tables"
+            obstacle = "the nodes took too long to take their snapshots"
             return nil
         }
         let served = marks.flatMap { $0.1.marks.map(\.partition) + $0.1.empty }.sorted()
@@ -154,7 +154,7 @@ final class BackupRun: Sendable {
             defer { try? FileManager.default.removeItem(atPath: temporary) }
             guard FileManager.default.createFile(atPath: temporary, contents: nil),
                 let file = FileHandle(forWritingAtPath: temporary)
-            else { throw OperatorFailure.ended("\(temporary) cannot be written") }
+            else { throw OperatorFailure.ended("cannot write \(temporary)") }
             defer { try? file.close() }
             for piece in 0..<((source.part.bytes - 1) / cut.pieceBytes + 1) {
                 let bytes = try await source.node.get("/backup/\(source.part.partition)/\(piece)")

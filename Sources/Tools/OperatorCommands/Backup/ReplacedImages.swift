@@ -41,7 +41,9 @@ struct ReplacedImages {
             try DurableFile.createDirectory(directory)
             try DurableFile.replace(path(count + 1), with: image.encoded())
             try DurableFile.replace(marker, with: Array(JSONEncoder().encode(restore)))
-        } catch { throw .ended("nothing was restored, because it could not be undone: \(error)") }
+        } catch {
+            throw .ended("nothing was restored, because the copy for --undo could not be saved: \(error)")
+        }
     }
 
     func finish() throws(OperatorFailure) {

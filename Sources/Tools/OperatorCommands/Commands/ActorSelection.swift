@@ -5,39 +5,46 @@ import Identifiers
 /// Names the actors that a command concerns: one, or all that fit.
 struct ActorSelection: ParsableArguments {
     @Argument(
-        help: "The kind of the actor, or KIND/KEY as in lists; none if --kind or --status name the actors.")
+        help: "The actor's kind, or KIND/KEY as shown in lists. Omit it when you use --kind or --status.")
     var actorKind: String?
 
-    @Argument(help: "The key of the actor, a word for each of its parts.")
+    @Argument(help: "The actor's key, one argument per key part.")
     var key: [String] = []
 
-    @Option(help: "All actors of this kind.")
+    @Option(help: "Select all actors of this kind.")
     var kind: String?
 
     @Option(
         help: ArgumentHelp(
-            "All actors whose runs are at this status, such as failed. May be given several times."))
+            "Select all actors whose run has this status, such as failed. Repeat for several statuses."))
     var status: [String] = []
 
     @Option(
         help: ArgumentHelp(
-            "Of these, only runs that have been at their status for so long, such as 90s, 15m, 1h or 2d.",
+            """
+            Select only runs that have had their status for at least this long, such as 90s, 15m, 1h or \
+            2d.
+            """,
             valueName: "age"))
     var older: Age?
 
     func validate() throws {
         if actorKind != nil {
             guard kind == nil, status.isEmpty, older == nil else {
-                throw ValidationError("name one actor, or many by --kind, --status and --older, not both")
+                throw ValidationError(
+                    "specify either one actor or a filter (--kind, --status, --older), not both")
             }
             do throws(AddressError) { _ = try only } catch {
                 throw ValidationError(error.description)
             }
         } else {
             guard kind != nil || !status.isEmpty else {
-                throw ValidationError("name an actor as KIND KEY, or many by --kind and --status")
+                throw ValidationError(
+                    "specify an actor as KIND KEY, or select actors with --kind or --status")
             }
-            if let kind, (try? ActorKind(kind)) == nil { throw ValidationError("\"\(kind)\" is no kind") }
+            if let kind, (try? ActorKind(kind)) == nil {
+                throw ValidationError("\"\(kind)\" is not a valid actor kind")
+            }
         }
         try Self.check(status)
     }

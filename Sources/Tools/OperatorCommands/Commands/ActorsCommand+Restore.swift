@@ -6,30 +6,32 @@ import PartitionStore
 extension ActorsCommand {
     struct Restore: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Brings one actor back to what a backup has of it, while all others go on.",
+            abstract: "Restore one actor from a backup while the node keeps running.",
             discussion: """
-                Without --yes the command only shows what the actor would be. With it, the actor as it is \
-                now goes into the folder first, from where --undo brings it back.
+                Without --yes, the command only shows what would be restored. With --yes, it first \
+                saves the actor's current data in the backup folder, so that you can revert the \
+                restore with --undo.
                 """)
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
         @OptionGroup var time: BackupTime
 
-        @Option(help: ArgumentHelp("The folder of `apus backup create`.", valueName: "folder"))
+        @Option(
+            help: ArgumentHelp("The backup folder, as created by `apus backup create`.", valueName: "folder"))
         var from: String
 
-        @Flag(help: "Take what the last restore has replaced, in place of a backup.")
+        @Flag(help: "Revert the last restore of this actor.")
         var undo = false
 
-        @Flag(help: "Do it.")
+        @Flag(help: "Perform the restore instead of previewing it.")
         var yes = false
 
-        @Option(help: "Who gives the command, for the run's history; by default $USER.")
+        @Option(help: "The operator name to record in the run's history (default: $USER).")
         var by: String?
 
         func validate() throws {
-            if undo, time.at != nil { throw ValidationError("say --at or --undo, not both") }
+            if undo, time.at != nil { throw ValidationError("--at and --undo cannot be used together") }
         }
 
         func run() async throws {
@@ -44,12 +46,14 @@ extension ActorsCommand {
                     if let name { try await restore.image(inBackup: name) } else {
                         try await restore.replacedImage()
                     }
-                let source = name.map { "the backup \($0)" } ?? "the copy before its last restore"
+                let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"
                 Console.print(["\(address) in \(source):"] + image.summary)
-                guard yes else { return Console.print("nothing was changed; --yes restores it") }
+                guard yes else {
+                    return Console.print("nothing was changed; pass --yes to restore the actor")
+                }
                 let isParked = try await restore.apply(image, from: source, isUndo: undo)
                 Console.print(
-                    "\(address) is restored\(isParked ? ", and parked as before" : ""); --undo reverts it"
+                    "\(address) was restored\(isParked ? " and is still parked" : ""); revert with --undo"
                 )
             }
         }

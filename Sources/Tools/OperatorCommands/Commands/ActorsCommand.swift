@@ -5,7 +5,7 @@ import Identifiers
 struct ActorsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "actors",
-        abstract: "Lists, shows, parks and restores actors, and copies their databases.",
+        abstract: "List, inspect, park and restore actors, and copy their databases.",
         subcommands: [
             List.self, Show.self, Park.self, Release.self, Restore.self, ExportDatabase.self,
             ImportDatabase.self,
@@ -13,33 +13,36 @@ struct ActorsCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the actors of a node, sorted by kind and key.",
+            abstract: "List actors, sorted by kind and key.",
             discussion: """
-                A page ends early where the states in it are large; --after goes on.
+                A page has fewer entries than --limit if the actors' states are large. Use --after to \
+                get the next page.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Option(help: "Only actors of this kind.")
+        @Option(help: "Include only actors of this kind.")
         var kind: String?
 
         @Option(
-            help: ArgumentHelp("Only actors whose runs are at this status; may be given several times."))
+            help: ArgumentHelp("Include only actors whose run has this status. Repeat for several statuses."))
         var status: [String] = []
 
-        @Option(help: "How many at most, 1 to 1000.")
+        @Option(help: "The maximum number of actors to list, from 1 to 1000.")
         var limit = 100
 
         @Option(
-            help: ArgumentHelp("Only what follows this one: KIND/KEY as in the list.", valueName: "actor"))
+            help: ArgumentHelp("Start after this actor, given as KIND/KEY.", valueName: "actor"))
         var after: String?
 
         func validate() throws {
-            guard 1...1_000 ~= limit else { throw ValidationError("--limit must be 1 to 1000") }
-            if let kind, (try? ActorKind(kind)) == nil { throw ValidationError("\"\(kind)\" is no kind") }
+            guard 1...1_000 ~= limit else { throw ValidationError("--limit must be between 1 and 1000") }
+            if let kind, (try? ActorKind(kind)) == nil {
+                throw ValidationError("\"\(kind)\" is not a valid actor kind")
+            }
             try ActorSelection.check(status)
             if let after, ActorAddress(path: after) == nil {
-                throw ValidationError("--after takes KIND/KEY, not \"\(after)\"")
+                throw ValidationError("--after must be KIND/KEY, not \"\(after)\"")
             }
         }
 
@@ -74,7 +77,7 @@ struct ActorsCommand: AsyncParsableCommand {
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows one actor: its state, its queues, what its run waits for. Does not wake it.")
+            abstract: "Show an actor's state, queues and run status without waking it.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
@@ -92,12 +95,12 @@ struct ActorsCommand: AsyncParsableCommand {
 
     struct Park: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets none of an actor's code run until it is released.")
+            abstract: "Stop running an actor's code until you release it.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: SteeringArguments
 
-        @Option(help: "Why, for whoever meets the parked actor.")
+        @Option(help: "The reason, which is shown to callers and operators.")
         var reason = ""
 
         func run() async throws {
@@ -107,7 +110,7 @@ struct ActorsCommand: AsyncParsableCommand {
 
     struct Release: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets the code of a parked or quarantined actor run again.")
+            abstract: "Allow a parked or quarantined actor to run again.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: SteeringArguments

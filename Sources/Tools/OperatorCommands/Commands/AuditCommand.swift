@@ -2,16 +2,16 @@ import ArgumentParser
 
 struct AuditCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "audit", abstract: "Shows what operators have done lately at this node.",
-        discussion: "Each node keeps what it was asked itself.")
+        commandName: "audit", abstract: "Show recent operator commands on this node.",
+        discussion: "Each node records only the commands that it received.")
 
     @OptionGroup var common: CommonOptions
 
-    @Option(help: ArgumentHelp("How many lines at most.", valueName: "number"))
+    @Option(help: ArgumentHelp("The maximum number of entries to show.", valueName: "number"))
     var last = 50
 
     func validate() throws {
-        guard 1...1000 ~= last else { throw ValidationError("--last must be 1 to 1000") }
+        guard 1...1000 ~= last else { throw ValidationError("--last must be between 1 and 1000") }
     }
 
     func run() async throws {
@@ -20,7 +20,7 @@ struct AuditCommand: AsyncParsableCommand {
             if common.json { return Console.print(json: bytes) }
             let page: AuditPage = try node.decode(from: bytes)
             var table = TextTable([
-                ("WHEN", .left), ("WHO", .left), ("FROM", .left), ("WHAT", .left), ("ACTOR", .left),
+                ("TIME", .left), ("CALLER", .left), ("FROM", .left), ("COMMAND", .left), ("ACTOR", .left),
                 ("RESULT", .left),
             ])
             for entry in page.entries {
@@ -29,7 +29,7 @@ struct AuditCommand: AsyncParsableCommand {
                     entry.command, entry.actor ?? "-", entry.result,
                 ])
             }
-            Console.print(table.isEmpty ? ["no operator has done anything yet"] : table.lines(.automatic))
+            Console.print(table.isEmpty ? ["the audit log is empty"] : table.lines(.automatic))
         }
     }
 }

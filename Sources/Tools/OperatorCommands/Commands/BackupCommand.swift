@@ -5,36 +5,38 @@ import PartitionStore
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "backup", abstract: "Copies what all actors are, and brings it back.",
+        commandName: "backup", abstract: "Back up and restore actor data.",
         subcommands: [Create.self, List.self, Verify.self, Restore.self])
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Makes a backup of a running node, or of the cluster that it belongs to.",
+            abstract: "Back up a running node, or the whole cluster that it belongs to.",
             discussion: """
-                The actors go on. Messages between them wait for a moment, so that nothing is in the backup \
-                twice or not at all. Partitions in which nothing has happened since the last backup in the \
-                folder are not copied again.
+                Actors keep running. Messages between actors are paused briefly, so that the backup \
+                contains each message exactly once. Partitions that have not changed since the last \
+                backup in the folder are not copied again.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Option(help: ArgumentHelp("The folder; made if it is absent.", valueName: "folder"))
+        @Option(
+            help: ArgumentHelp("The backup folder. It is created if it does not exist.", valueName: "folder"))
         var to: String
 
-        @Option(help: ArgumentHelp("Read no more than so many MiB a second.", valueName: "mib"))
+        @Option(help: ArgumentHelp("The maximum read rate, in MiB per second.", valueName: "mib"))
         var rate: Double?
 
-        @Option(help: ArgumentHelp("Delete all but so many of the newest backups.", valueName: "number"))
+        @Option(help: ArgumentHelp("Keep only this many of the newest backups.", valueName: "number"))
         var keep: Int?
 
         @Option(
             help: ArgumentHelp(
-                "Go on, and make one after each such time: 15m, 1h, 1d.", valueName: "time"))
+                "Keep running and create a backup at this interval, such as 15m, 1h or 1d.", valueName: "time"
+            ))
         var every: Age?
 
         func validate() throws {
-            if let rate, !(rate > 0) { throw ValidationError("--rate must be more than 0") }
+            if let rate, !(rate > 0) { throw ValidationError("--rate must be greater than 0") }
             if let keep, keep < 1 { throw ValidationError("--keep must be at least 1") }
             if let every, every.seconds < 1 { throw ValidationError("--every must be at least 1s") }
         }
@@ -65,17 +67,18 @@ struct BackupCommand: AsyncParsableCommand {
                     .run()
                 if let keep { try folder.keep(keep) }
                 Console.print(
-                    "\(made.name): \(made.partitions) partitions, "
-                        + "\(Phrases.bytes(UInt64(made.bytes))), of which "
-                        + "\(Phrases.bytes(UInt64(made.copied))) copied now")
+                    """
+                    \(made.name): \(made.partitions) partitions, \(Phrases.bytes(UInt64(made.bytes))) \
+                    (\(Phrases.bytes(UInt64(made.copied))) newly copied)
+                    """)
             }
         }
     }
 
     struct List: ParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Lists the backups of a folder.")
+        static let configuration = CommandConfiguration(abstract: "List the backups in a folder.")
 
-        @Argument(help: "The folder.") var folder: String
+        @Argument(help: "The backup folder.") var folder: String
 
         func run() throws {
             try Self.perform {
@@ -91,16 +94,16 @@ struct BackupCommand: AsyncParsableCommand {
                         name, "\(parts.count)", Phrases.bytes(UInt64(parts.reduce(0) { $0 + $1.bytes })),
                     ])
                 }
-                Console.print(table.isEmpty ? ["there is no backup yet"] : table.lines(.automatic))
+                Console.print(table.isEmpty ? ["no backups"] : table.lines(.automatic))
             }
         }
     }
 
     struct Verify: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Proves that a backup is whole: each table, up to its place in the chain of the log.")
+            abstract: "Verify that a backup is complete and not corrupt.")
 
-        @Argument(help: "The folder.") var folder: String
+        @Argument(help: "The backup folder.") var folder: String
         @OptionGroup var time: BackupTime
 
         func run() throws {
@@ -109,23 +112,26 @@ struct BackupCommand: AsyncParsableCommand {
                 let name = try folder.name(at: time.at)
                 let manifest = try folder.manifest(name)
                 for part in manifest.parts { try folder.check(part) }
-                Console.print("\(name) is whole: \(manifest.parts.count) partitions")
+                Console.print("\(name) is intact: \(manifest.parts.count) partitions")
             }
         }
     }
 
     struct Restore: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Puts a backup into an empty data directory.",
+            abstract: "Restore a backup into an empty data directory.",
             discussion: """
-                Start a node with that directory then. With --mesh, found a cluster there by `apus cluster \
-                init`, and let any number of other nodes join: they get their copies from it.
+                Afterwards, start a node with that directory. To restore a cluster, start the node \
+                with --mesh, run `apus cluster init`, and join any number of other nodes. They \
+                receive their replicas from the first node.
                 """)
 
-        @Argument(help: "The folder.") var folder: String
+        @Argument(help: "The backup folder.") var folder: String
         @OptionGroup var time: BackupTime
 
-        @Option(help: ArgumentHelp("The data directory; made if it is absent.", valueName: "folder"))
+        @Option(
+            help: ArgumentHelp("The data directory. It is created if it does not exist.", valueName: "folder")
+        )
         var data: String
 
         func run() throws {
@@ -140,7 +146,7 @@ struct BackupCommand: AsyncParsableCommand {
                     try RestoredTables(directory: data).prepare(
                         origin, Dictionary(uniqueKeysWithValues: tables))
                 } catch { throw OperatorFailure.ended("\(error)") }
-                Console.print("\(data) has the backup \(name): start a node with --data \(data)")
+                Console.print("restored backup \(name) into \(data); start a node with --data \(data)")
             }
         }
     }
@@ -151,8 +157,8 @@ struct BackupTime: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The last backup up to then, such as 2027-01-31 or "2027-01-31 14:30" (UTC), in place of the \
-            newest.
+            Use the last backup up to this UTC time, such as 2027-01-31 or "2027-01-31 14:30", instead of \
+            the newest.
             """,
             valueName: "time"))
     var at: String?

@@ -5,29 +5,29 @@ import Foundation
 extension ClusterCommand {
     struct Drain: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Empties a node, so that it can be taken away.",
+            abstract: "Move all partitions off a node so that you can remove it.",
             discussion: """
-                Others take over what it owns, then its copies go to others, and its vote.
-                Calls wait for a moment when an owner changes; none fails. The command says
-                how far it is, and ends when the node is empty:
+                Other nodes take over the node's partitions, then its replicas and its role as a \
+                voter. Calls are delayed briefly when an owner changes, but do not fail. The command \
+                reports progress and exits when the node is empty:
                   apus cluster drain NODE
-                  apus cluster leave NODE      once it is empty
-                For a restart no draining is needed: a node that is stopped (SIGTERM) gives
-                what it owns to others first.
+                  apus cluster leave NODE      after the node is empty
+                You do not need to drain a node to restart it: on SIGTERM, a node hands over its \
+                partitions before it stops.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Argument(help: "The number of the node.")
+        @Argument(help: "The node ID.")
         var node: UInt64
 
-        @Flag(help: "The node takes part again.")
+        @Flag(help: "Stop draining the node and return it to service.")
         var undo = false
 
         @Flag(help: "Do not wait until the node is empty.")
         var noWait = false
 
-        @Option(help: ArgumentHelp("Stop waiting after so many seconds.", valueName: "seconds"))
+        @Option(help: ArgumentHelp("Stop waiting after this many seconds.", valueName: "seconds"))
         var timeout: UInt32 = 3_600
 
         func run() async throws {
@@ -45,26 +45,29 @@ extension ClusterCommand {
                 let bytes = try await connection.get("/cluster/nodes")
                 let nodes = try connection.decode(NodesDocument.self, from: bytes).nodes
                 guard let found = nodes.first(where: { $0.node == node }) else {
-                    throw OperatorFailure.ended("the cluster has no node \(node) any more")
+                    throw OperatorFailure.ended("node \(node) is no longer in the cluster")
                 }
                 guard found.draining else {
-                    throw OperatorFailure.ended("somebody has taken the draining back")
+                    throw OperatorFailure.ended("the drain was cancelled by another command")
                 }
                 let copies = found.inSync + found.learns
                 if copies == 0, found.consensus == nil {
-                    return Console.print("node \(node) is empty: stop it, then `apus cluster leave \(node)`")
+                    return Console.print(
+                        "node \(node) is empty; stop it, then run `apus cluster leave \(node)`")
                 }
-                let vote = found.consensus.map { ", and is a \($0) of the control plane" } ?? ""
-                let line = "node \(node) owns \(found.owns) partitions, has \(copies) copies\(vote)"
+                let vote = found.consensus.map { ", and is a control plane \($0)" } ?? ""
+                let line = "node \(node) owns \(found.owns) partitions and has \(copies) replicas\(vote)"
                 if line != last { Console.complain(line) }
                 last = line
                 guard ContinuousClock.now < deadline else {
                     throw OperatorFailure.ended(
-                        "the node is not empty after \(timeout) seconds; it is still being emptied: look "
-                            + "with `apus cluster nodes`, or take it back with --undo")
+                        """
+                        the node is still draining after \(timeout) seconds; check progress with `apus \
+                        cluster nodes`, or cancel with --undo
+                        """)
                 }
                 do { try await Task.sleep(for: .milliseconds(500)) } catch {
-                    throw OperatorFailure.ended("interrupted; the node is still being emptied")
+                    throw OperatorFailure.ended("interrupted; the node is still draining")
                 }
             }
         }
@@ -72,15 +75,15 @@ extension ClusterCommand {
 
     struct Leave: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Forgets a node that is empty.",
+            abstract: "Remove a drained node from the cluster.",
             discussion: """
-                The node's process ends if it runs. The directory cannot come back: for
-                another life in the cluster it joins anew, with an empty one.
+                If the node is running, its process exits. Its data directory cannot be reused: to \
+                add the machine again, join it with an empty directory.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Argument(help: "The number of the node.")
+        @Argument(help: "The node ID.")
         var node: UInt64
 
         func run() async throws {

@@ -5,38 +5,39 @@ import Foundation
 extension ClusterCommand {
     struct Init: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Founds a cluster: once, at one node, with an empty data directory.",
+            abstract: "Bootstrap a cluster. Run this once, on one node with an empty data directory.",
             discussion: """
-                Name the client ports of all nodes that will take part as seeds. All are
-                asked first, and if one of them knows a cluster, or cannot be asked, none
-                is founded: two clusters that were founded by accident never become one.
+                Pass the client address of every intended member with --seed. The command contacts \
+                each seed first and fails if any is unreachable or already belongs to a cluster. This \
+                check matters because two clusters can never be merged.
 
-                The number of partitions is fixed for ever: 256 do for up to about 16
-                nodes, 1024 for 64, 4096 for 256.
+                The number of partitions cannot be changed later. Use 256 for up to about 16 nodes, \
+                1024 for 64 nodes, and 4096 for 256 nodes.
                 """)
 
         @OptionGroup var common: CommonOptions
 
         @Option(
-            help: ArgumentHelp("A node that will take part; may be repeated.", valueName: "url"))
+            help: ArgumentHelp(
+                "The client address of an intended member. Repeat for each node.", valueName: "url"))
         var seed: [NodeLocation] = []
 
-        @Option(help: "How many partitions, a power of two. Standard: 256.")
+        @Option(help: "The number of partitions, a power of two (default: 256).")
         var partitions: Int?
 
-        @Option(help: "How many copies of each partition. Standard: 2.")
+        @Option(help: "The number of replicas of each partition (default: 2).")
         var replicationFactor: Int?
 
-        @Option(help: "Copies in sync below which writes are refused. Standard: 1.")
+        @Option(help: "The minimum number of in-sync replicas required to accept writes (default: 1).")
         var inSyncMin: Int?
 
-        @Option(help: "How many nodes decide for the cluster: 1, 3 or 5. Standard: 3.")
+        @Option(help: "The number of voters in the control plane: 1, 3 or 5 (default: 3).")
         var voters: Int?
 
-        @Option(help: "How long to wait for nodes that do not answer yet, in seconds.")
+        @Option(help: "Seconds to wait for nodes that are not reachable yet.")
         var wait = 0
 
-        @Flag(help: "End well if the node is a member already: for scripts that run at each start.")
+        @Flag(help: "Succeed if the node is already a member. Use this in scripts that run at every start.")
         var once = false
 
         func validate() throws {
@@ -47,7 +48,7 @@ extension ClusterCommand {
             try await common.perform { node in
                 let own = try await Self.ask(common.node, within: wait)
                 if own.member, once {
-                    Console.complain("apus: the node is a member already, nothing was done")
+                    Console.complain("apus: the node is already a cluster member; nothing was changed")
                     return try await report(node)
                 }
                 var seeds: [(NodeLocation, ClusterDocument)] = []
@@ -93,21 +94,21 @@ extension ClusterCommand {
 
     struct Join: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets the node join the cluster of another one.",
+            abstract: "Add a node to an existing cluster.",
             discussion: """
-                Both the node and the seed are named by their ports for clients. The seed
-                must be the node that founded the cluster. A join that got no answer can
-                be repeated.
+                Specify the joining node (--node) and the seed by their client addresses. The seed \
+                must be the node that bootstrapped the cluster. You can safely repeat a join that \
+                timed out.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Argument(help: ArgumentHelp("The member to ask.", valueName: "url"))
+        @Argument(help: ArgumentHelp("The client address of the member to join through.", valueName: "url"))
         var seed: NodeLocation
 
         @Option(
             help: ArgumentHelp(
-                "A file with the token that `apus cluster token` has printed; - reads the standard input.",
+                "A file that contains the token from `apus cluster token`, or - for standard input.",
                 valueName: "file"))
         var tokenFile: String
 
@@ -129,7 +130,7 @@ extension ClusterCommand {
             } else {
                 text = try? String(contentsOfFile: tokenFile, encoding: .utf8)
             }
-            guard let text else { throw ValidationError("\(tokenFile) cannot be read") }
+            guard let text else { throw ValidationError("cannot read \(tokenFile)") }
             return text.trimmingCharacters(in: .whitespacesAndNewlines)
         }
     }

@@ -6,32 +6,32 @@ import NIOHTTP1
 extension ClusterCommand {
     struct TokenCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "token", abstract: "Makes, lists and revokes tokens that let nodes join.",
+            commandName: "token", abstract: "Create, list and revoke join tokens.",
             subcommands: [Create.self, List.self, Revoke.self], defaultSubcommand: Create.self)
     }
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Makes a token, at the node that founded the cluster.",
+            abstract: "Create a join token on the node that bootstrapped the cluster.",
             discussion: """
-                The token is a secret until it has expired: whoever has it can bring a
-                node in. Prints it, or writes it to a file that only you can read.
+                Keep the token secret until it expires: anyone who has it can add a node to the \
+                cluster. The command prints the token, or writes it to a file that only you can read.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Option(help: "How many nodes it lets in, up to 64.")
+        @Option(help: "The number of nodes that can join with the token, up to 64.")
         var uses = 1
 
-        @Option(help: "How many hours it is good for, up to 720.")
+        @Option(help: "The token's lifetime in hours, up to 720.")
         var hours = 24
 
-        @Option(help: "Write it to this file in place of the standard output.")
+        @Option(help: "Write the token to this file instead of standard output.")
         var file: String?
 
         func validate() throws {
-            guard 1...64 ~= uses else { throw ValidationError("--uses must be 1 to 64") }
-            guard 1...720 ~= hours else { throw ValidationError("--hours must be 1 to 720") }
+            guard 1...64 ~= uses else { throw ValidationError("--uses must be between 1 and 64") }
+            guard 1...720 ~= hours else { throw ValidationError("--hours must be between 1 and 720") }
         }
 
         func run() async throws {
@@ -42,7 +42,7 @@ extension ClusterCommand {
                 guard let token = made.token else { return }
                 if let file {
                     try write(token, to: file)
-                    Console.complain("apus: wrote a token to \(file), good until \(made.expiresAt)")
+                    Console.complain("apus: wrote a token to \(file), valid until \(made.expiresAt)")
                 } else if common.json {
                     Console.print(json: bytes)
                 } else {
@@ -58,14 +58,14 @@ extension ClusterCommand {
             let isMade = FileManager.default.createFile(
                 atPath: temporary, contents: Data("\(token)\n".utf8), attributes: [.posixPermissions: 0o600])
             guard isMade, rename(temporary, file) == 0 else {
-                throw ValidationError("\(file) cannot be written")
+                throw ValidationError("cannot write \(file)")
             }
         }
     }
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the tokens by their public names, never the secrets.")
+            abstract: "List join tokens by ID, without their secrets.")
 
         @OptionGroup var common: CommonOptions
 
@@ -81,16 +81,16 @@ extension ClusterCommand {
 
     struct Revoke: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Revokes a token. Nodes that it let in stay.")
+            abstract: "Revoke a join token. Nodes that joined with it remain members.")
 
         @OptionGroup var common: CommonOptions
 
-        @Argument(help: "The public name of the token, as `apus cluster token list` shows it.")
+        @Argument(help: "The token's ID, as shown by `apus cluster token list`.")
         var id: String
 
         func validate() throws {
             guard !id.isEmpty, id.utf8.allSatisfy({ Character(UnicodeScalar($0)).isHexDigit }) else {
-                throw ValidationError("\"\(id)\" is no name of a token")
+                throw ValidationError("\"\(id)\" is not a valid token ID")
             }
         }
 

@@ -5,8 +5,8 @@ import PartitionStore
 struct DoctorCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "doctor",
-        abstract: "Says what the data directory of a stopped node has, whether it is whole, and what to do.",
-        discussion: "It reads everything once and changes nothing.")
+        abstract: "Check the data directory of a stopped node and suggest what to do.",
+        discussion: "The command reads all data once and changes nothing.")
 
     @Argument(help: "The data directory.") var directory: String
 
@@ -24,35 +24,44 @@ struct DoctorCommand: ParsableCommand {
     static func lines(_ found: StoreExamination) -> [String] {
         guard let identity = found.identity else {
             guard found.faults.isEmpty else {
-                return found.faults + ["Keep the directory, and start the node with an empty one."]
+                return found.faults + ["Keep this directory, and start the node with an empty one."]
             }
             return [
                 found.restores
-                    ? "a backup waits here for the node that founds a cluster with it, or starts alone"
-                    : "no node was ever started with it"
+                    ? "contains a restored backup; start a single node or bootstrap a cluster with it"
+                    : "no node has used this directory yet"
             ]
         }
         let isMember = identity.role == .member
         let whose =
-            isMember ? "node \(identity.node.rawValue) of cluster \(identity.cluster)" : "a node alone"
+            isMember ? "node \(identity.node.rawValue) of cluster \(identity.cluster)" : "a single node"
         var lines = [
             "belongs to  \(whose)",
-            "journal     \(Phrases.bytes(UInt64(found.journalBytes))), "
-                + "\(found.unapplied) records of it not yet in the tables",
-            "tables      \(found.tables) of \(identity.ring.partitionCount) partitions, "
-                + "\(Phrases.bytes(UInt64(found.tableBytes)))",
+            """
+            journal     \(Phrases.bytes(UInt64(found.journalBytes))), \(found.unapplied) records not yet \
+            applied to the state store
+            """,
+            """
+            state store \(found.tables) of \(identity.ring.partitionCount) partitions, \
+            \(Phrases.bytes(UInt64(found.tableBytes)))
+            """,
             "actors      \(found.actors)",
         ]
         if found.isInterrupted {
-            lines.append("copies      of partitions were on their way here; the next start goes on with them")
+            lines.append("snapshots   transfers were interrupted and will resume at the next start")
         }
-        guard !found.faults.isEmpty else { return lines + ["All of it is whole: start the node."] }
-        lines += found.faults.map { "WRONG       \($0)" }
+        guard !found.faults.isEmpty else { return lines + ["No problems found. You can start the node."] }
+        lines += found.faults.map { "ERROR       \($0)" }
         return lines + [
             isMember
-                ? "Keep the directory. Start the node with an empty one and let it join anew: the others "
-                    + "have what was acknowledged."
-                : "Keep the directory. Restore the last backup into an empty one: `apus backup restore`."
+                ? """
+                Keep this directory. Start the node with an empty one and join it again: the \
+                other replicas have all acknowledged data.
+                """
+                : """
+                Keep this directory. Restore the latest backup into an empty one with `apus \
+                backup restore`.
+                """
         ]
     }
 }

@@ -7,14 +7,14 @@ import Identifiers
 public struct OperatorCommand: AsyncParsableCommand {
     public static let configuration = CommandConfiguration(
         commandName: "apus",
-        abstract: "Looks after a node and its cluster: actors, their runs, what they wait for, and where.",
+        abstract: "Inspect and manage Apus nodes, clusters, actors and runs.",
         discussion: """
             Exit codes:
-              0   done
-              1   the node says no, or a run that was watched or awaited has not completed
-              64  wrong arguments
-              69  no node can be reached
-            Colours appear on a terminal only, and never if NO_COLOR is set.
+              0   success
+              1   the request failed, or a watched or awaited run did not complete
+              64  invalid arguments
+              69  the node is unreachable
+            Output is colored only on a terminal, and never if NO_COLOR is set.
             """,
         version: Release.version,
         subcommands: [
@@ -28,23 +28,23 @@ public struct OperatorCommand: AsyncParsableCommand {
 
 /// What every command takes.
 struct CommonOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("Where the node listens. Environment: APUS_NODE.", valueName: "url"))
+    @Option(help: ArgumentHelp("The node's URL. Environment: APUS_NODE.", valueName: "url"))
     var node: NodeLocation = Self.environment.flatMap(NodeLocation.init(argument:)) ?? .standard
 
     @Option(
         help: ArgumentHelp(
             """
-            The file with the token that lets you in. Environment: APUS_ACCESS_TOKEN_FILE, or \
+            The file that contains your access token. Environment: APUS_ACCESS_TOKEN_FILE, or \
             APUS_ACCESS_TOKEN for the token itself.
             """, valueName: "file"))
     var accessTokenFile: String?
 
-    @Flag(help: "Print the node's JSON in place of text.")
+    @Flag(help: "Print JSON instead of text.")
     var json = false
 
     func validate() throws {
         if let text = Self.environment, NodeLocation(argument: text) == nil {
-            throw ValidationError("APUS_NODE is \"\(text)\", needed is http://HOST:PORT")
+            throw ValidationError("APUS_NODE is \"\(text)\"; expected http://HOST:PORT")
         }
     }
 
@@ -52,7 +52,7 @@ struct CommonOptions: ParsableArguments {
         get throws {
             guard let accessTokenFile else { return nil }
             guard let token = NodeConnection.token(inFile: accessTokenFile) else {
-                throw ValidationError("the token cannot be read from \(accessTokenFile)")
+                throw ValidationError("cannot read the token from \(accessTokenFile)")
             }
             return token
         }
@@ -76,10 +76,10 @@ struct CommonOptions: ParsableArguments {
 
 /// Names one actor.
 struct AddressArguments: ParsableArguments {
-    @Argument(help: "The kind of the actor, or KIND/KEY as in lists.")
+    @Argument(help: "The actor's kind, or KIND/KEY as shown in lists.")
     var kind: String
 
-    @Argument(help: "The key of the actor, a word for each of its parts.")
+    @Argument(help: "The actor's key, one argument per key part.")
     var key: [String] = []
 
     func validate() throws {

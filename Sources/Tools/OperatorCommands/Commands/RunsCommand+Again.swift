@@ -6,11 +6,12 @@ import Foundation
 extension RunsCommand {
     struct Rewind: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets runs go back to an operation, and on from there.",
+            abstract: "Rewind runs to an earlier operation and continue from there.",
             discussion: """
-                The operation is performed once more, with all that follows it. What it did before, inside and
-                outside, stays as it is: undo it yourself where that matters. Services that the steps call get
-                new idempotency keys. The command says first what has happened already, and asks.
+                The operation and all later operations are executed again, with new idempotency keys. \
+                Their earlier effects, on the actor's state and on external services, are not rolled \
+                back: compensate them yourself where necessary. The command first shows what will be \
+                repeated and asks for confirmation.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -18,17 +19,17 @@ extension RunsCommand {
 
         @Option(
             help: ArgumentHelp(
-                "The operation, by its path as `runs show` has it, or by its name.", valueName: "operation"))
+                "The operation's name, or its path as shown by `apus runs show`.", valueName: "operation"))
         var to: String
 
-        @Flag(help: "Only say what would happen once more.")
+        @Flag(help: "Show what would be repeated without rewinding.")
         var preview = false
 
-        @Flag(help: "Do not ask.")
+        @Flag(help: "Do not ask for confirmation.")
         var yes = false
 
         func validate() throws {
-            guard !to.isEmpty else { throw ValidationError("--to must name an operation") }
+            guard !to.isEmpty else { throw ValidationError("--to must be the name of an operation") }
         }
 
         func run() async throws {
@@ -42,26 +43,26 @@ extension RunsCommand {
 
         private static func ask() throws {
             guard isatty(STDIN_FILENO) != 0 else {
-                Console.complain("nothing is done: say --yes to go back without being asked")
+                Console.complain("nothing was changed; pass --yes to rewind without confirmation")
                 throw ExitCode(1)
             }
-            Console.print("Go back? [y/N]")
+            Console.print("Rewind? [y/N]")
             guard readLine()?.lowercased().hasPrefix("y") ?? false else { throw ExitCode(1) }
         }
     }
 
     struct Restart: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets runs begin anew. What they were is kept as the previous run.",
+            abstract: "Restart runs from the beginning. The old history is kept as the previous run.",
             discussion: """
-                The actor's state stays as it is. Messages that the run has taken and not completed are taken
-                again. Nothing is undone: `cancel --rollback` does that.
+                The actor's state is unchanged. Messages that the run received but did not complete \
+                are redelivered. Nothing is rolled back; use `apus runs cancel --rollback` for that.
                 """)
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: SteeringArguments
 
-        @Option(help: ArgumentHelp("Another input for the run, as JSON.", valueName: "json"))
+        @Option(help: ArgumentHelp("A new input for the run, as JSON.", valueName: "json"))
         var input: String?
 
         func validate() throws { try RunsCommand.check(input: input) }

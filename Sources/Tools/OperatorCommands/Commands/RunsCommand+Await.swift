@@ -8,27 +8,29 @@ import NIOHTTP1
 extension RunsCommand {
     struct Await: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Waits until runs have ended, and prints what they have returned.",
+            abstract: "Wait for runs to end and print their results.",
             discussion: """
-                The command waits over restarts and failovers. It ends with 1 if a run has failed or was \
-                cancelled, or if the time is over.
+                The command keeps waiting across node restarts and failovers. It exits with status 1 \
+                if a run fails or is cancelled, or if the timeout expires.
                 """)
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var actors: ActorSelection
 
         @Option(
-            help: ArgumentHelp("Create the actor with this input first, unless it exists.", valueName: "json")
+            help: ArgumentHelp(
+                "Create the actor with this input first, if it does not exist.", valueName: "json")
         )
         var input: String?
 
-        @Option(help: ArgumentHelp("Give up after so long, such as 90s, 15m or 1h.", valueName: "time"))
+        @Option(
+            help: ArgumentHelp("Stop waiting after this long, such as 90s, 15m or 1h.", valueName: "time"))
         var timeout: Age?
 
         func validate() throws {
             try RunsCommand.check(input: input)
             guard input == nil || actors.actorKind != nil else {
-                throw ValidationError("--input is for one actor: name it as KIND KEY")
+                throw ValidationError("--input requires a single actor; specify it as KIND KEY")
             }
         }
 
@@ -42,9 +44,9 @@ extension RunsCommand {
                     try await awaitOne(address, node)
                 } catch let failure as OperatorFailure where failure.mayPass && .now >= deadline {
                     if case .unreachable(_, .timedOut) = failure {
-                        throw OperatorFailure.ended("the time is over")
+                        throw OperatorFailure.ended("timed out")
                     }
-                    throw OperatorFailure.ended("the time is over: \(failure)")
+                    throw OperatorFailure.ended("timed out: \(failure)")
                 }
             }
         }
@@ -73,7 +75,7 @@ extension RunsCommand {
                     print(address, Phrases.oneLine(end.message), or: ["error": .string(end.message)])
                 }
             }
-            let summary = "\(completed) completed, \(others) ended otherwise"
+            let summary = "\(completed) completed, \(others) did not complete"
             if common.json { Console.complain(summary) } else { Console.print(summary) }
             if others > 0 { throw ExitCode(1) }
         }

@@ -4,17 +4,17 @@ import Identifiers
 extension RunsCommand {
     struct Stuck: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists runs that a person should look at, and says why each stands where it does.",
+            abstract: "List runs that need attention, with the reason for each.",
             discussion: """
-                These are runs that wait for other code or for their release, and those that have been at \
-                one place ten times longer than others of their kind there, or for an hour if there are no \
-                others or if it is a step. What took less than a minute, or waits for less than an hour, \
-                is not listed.
+                The list includes stalled, parked and quarantined runs, and runs that have been at \
+                one operation ten times longer than other runs of their kind. If there are no other \
+                runs to compare with, or the operation is a step, the threshold is one hour. \
+                Operations shorter than a minute and waits shorter than an hour are never listed.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Option(help: "Only actors of this kind.")
+        @Option(help: "Include only actors of this kind.")
         var kind: String?
 
         func run() async throws {

@@ -7,8 +7,11 @@ import Identifiers
 extension RunsCommand {
     struct Save: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Puts runs that have not ended into a file, a line for each.",
-            discussion: "A program of yours reads it with --verify, and a test with ApusNode.misfits.")
+            abstract: "Save unfinished runs to a file, one per line.",
+            discussion: """
+                Replay the file by passing it to your program's --verify option, or to \
+                ApusNode.misfits in a test.
+                """)
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var runs: OpenRuns
@@ -19,23 +22,25 @@ extension RunsCommand {
         func run() async throws {
             try await common.perform { node in
                 let count = try await runs.save(to: file, node)
-                Console.print(count == 1 ? "1 run is in \(file)" : "\(count) runs are in \(file)")
+                Console.print(count == 1 ? "saved 1 run to \(file)" : "saved \(count) runs to \(file)")
             }
         }
     }
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets a new program go over the histories of runs, and names those that would stall.",
+            abstract: "Replay unfinished runs with a new program and list those that would stall.",
             discussion: """
-                The program does nothing else: no step, no message, no turn. The exit code is 1 if a run \
-                does not fit.
+                The replay has no side effects: it runs no steps or turns and sends no messages. The \
+                command exits with status 1 if any run is incompatible.
                 """)
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var runs: OpenRuns
 
-        @Option(help: ArgumentHelp("The new program, such as .build/release/Shop.", valueName: "program"))
+        @Option(
+            help: ArgumentHelp(
+                "The path of the new program, such as .build/release/Shop.", valueName: "program"))
         var with: String
 
         func run() async throws {
@@ -44,14 +49,14 @@ extension RunsCommand {
             defer { try? FileManager.default.removeItem(atPath: file) }
             var count = 0
             try await common.perform { node in count = try await runs.save(to: file, node) }
-            guard count > 0 else { return Console.print("there is no such run that has not ended") }
+            guard count > 0 else { return Console.print("no unfinished runs match") }
             let program = Process()
             let output = Pipe()
             program.standardOutput = output
             program.executableURL = URL(fileURLWithPath: with)
             program.arguments = ["--verify", file]
             do { try program.run() } catch {
-                Console.complain("apus: \(with) cannot be started: \(error.localizedDescription)")
+                Console.complain("apus: cannot start \(with): \(error.localizedDescription)")
                 throw ExitCode(1)
             }
             let said = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
@@ -59,7 +64,7 @@ extension RunsCommand {
             Console.print(said.trimmingCharacters(in: .newlines))
             guard program.terminationStatus == 0 else { throw ExitCode(1) }
             guard said.contains("\(count) checked") else {
-                Console.complain("apus: \(with) has not said that it checked them; is it a program of Apus?")
+                Console.complain("apus: \(with) did not report a result; check that it is an Apus program")
                 throw ExitCode(1)
             }
         }
@@ -68,10 +73,12 @@ extension RunsCommand {
 
 /// Names runs that have not ended.
 struct OpenRuns: ParsableArguments {
-    @Option(help: "Only actors of this kind.")
+    @Option(help: "Include only actors of this kind.")
     var kind: String?
 
-    @Option(help: ArgumentHelp("Only runs at this status, such as sleeping. May be given several times."))
+    @Option(
+        help: ArgumentHelp(
+            "Include only runs with this status, such as sleeping. Repeat for several statuses."))
     var status: [String] = []
 
     static let open = ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
@@ -84,7 +91,7 @@ struct OpenRuns: ParsableArguments {
         do {
             try Data().write(to: URL(filePath: path))
             file = try FileHandle(forWritingTo: URL(filePath: path))
-        } catch { throw OperatorFailure.ended("\(path) cannot be written: \(error.localizedDescription)") }
+        } catch { throw OperatorFailure.ended("cannot write \(path): \(error.localizedDescription)") }
         defer { try? file.close() }
         var count = 0
         try await node.forEachActor(kind: kind, statuses: status.isEmpty ? Self.open : status) { address, _ in

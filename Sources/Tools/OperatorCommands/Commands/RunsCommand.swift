@@ -5,7 +5,7 @@ import Identifiers
 
 struct RunsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "runs", abstract: "Shows, watches and steers the runs of actors.",
+        commandName: "runs", abstract: "Inspect, watch and manage runs.",
         subcommands: [
             Show.self, Watch.self, Await.self, Recover.self, Pause.self, Resume.self, Cancel.self,
             Rewind.self, Restart.self, Stuck.self, Save.self, Verify.self,
@@ -13,7 +13,7 @@ struct RunsCommand: AsyncParsableCommand {
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows a run: what it does, since when, what it waits for, and its history.",
+            abstract: "Show a run's status and history.",
             discussion: "TOOK is the time from the first attempt to the result, retries included.")
 
         @OptionGroup var common: CommonOptions
@@ -33,10 +33,10 @@ struct RunsCommand: AsyncParsableCommand {
 extension RunsCommand {
     struct Recover: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets runs go on that have failed, stalled, or whose actors are quarantined.",
+            abstract: "Retry failed, stalled or quarantined runs.",
             discussion: """
-                The run goes on where it has stopped, with fresh attempts for what had used up its own. What
-                was done stays done. Mend what has stopped it first: a service, or the code.
+                The run continues where it stopped. Steps that ran out of attempts get new attempts, \
+                and completed steps are not repeated. Fix the cause of the failure first.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -49,16 +49,16 @@ extension RunsCommand {
 
     struct Pause: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets runs stand still until they are resumed.",
+            abstract: "Pause runs until you resume them.",
             discussion: """
-                An attempt of a step that is under way is cut off, which uses up none of its retries. The
-                actors answer actions and take messages.
+                A step attempt in progress is interrupted, which does not count against its retries. \
+                The actors continue to handle actions and accept messages.
                 """)
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: SteeringArguments
 
-        @Option(help: "Why, for whoever looks at the run.")
+        @Option(help: "The reason, which is shown in the run's status.")
         var reason = ""
 
         func run() async throws {
@@ -68,7 +68,7 @@ extension RunsCommand {
 
     struct Resume: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets paused runs go on. What was due meanwhile is due at once.")
+            abstract: "Resume paused runs. Timers that expired during the pause fire immediately.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: SteeringArguments
@@ -78,12 +78,12 @@ extension RunsCommand {
 
     struct Cancel: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Ends runs for good. Their actors and what they hold stay.")
+            abstract: "Cancel runs. Their actors and data are kept.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: SteeringArguments
 
-        @Flag(help: "Undo first what the steps say how to undo, the last one first.")
+        @Flag(help: "Run the steps' rollback handlers first, in reverse order.")
         var rollback = false
 
         func run() async throws {
@@ -184,7 +184,7 @@ struct PictureDisplay: RunDisplay {
         guard lines.count >= rows, rows > head + 3 else { return lines }
         let tail = rows - head - 2
         let left = lines.count - head - tail
-        return lines.prefix(head) + ["  … \(left) lines left out"] + lines.suffix(tail)
+        return lines.prefix(head) + ["  … \(left) lines omitted"] + lines.suffix(tail)
     }
 
     private static var rows: Int {

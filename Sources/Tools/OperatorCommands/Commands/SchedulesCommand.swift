@@ -4,21 +4,21 @@ import Identifiers
 
 struct SchedulesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "schedules", abstract: "Shows and ends what comes to actors by itself.",
+        commandName: "schedules", abstract: "List and cancel scheduled actions.",
         subcommands: [List.self, Show.self, Cancel.self], defaultSubcommand: List.self)
 
     struct List: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Lists the schedules of all actors.")
+        static let configuration = CommandConfiguration(abstract: "List the schedules of all actors.")
 
         @OptionGroup var common: CommonOptions
 
-        @Option(help: "Only actors of this kind.")
+        @Option(help: "Include only actors of this kind.")
         var kind: String?
 
         func run() async throws {
             try await common.perform { node in
                 var table = TextTable([
-                    ("ACTOR", .left), ("SCHEDULE", .left), ("ACTION", .left), ("COMES", .left),
+                    ("ACTOR", .left), ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left),
                     ("NEXT", .left),
                 ])
                 var after: String? = ""
@@ -35,14 +35,14 @@ struct SchedulesCommand: AsyncParsableCommand {
                     after = page.more ? page.next : nil
                 }
                 guard !common.json else { return }
-                Console.print(table.isEmpty ? ["no actor has a schedule"] : table.lines(.automatic))
+                Console.print(table.isEmpty ? ["no schedules"] : table.lines(.automatic))
             }
         }
     }
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows the schedules of an actor, and what came of the last hundred times.")
+            abstract: "Show an actor's schedules and the results of the last 100 firings.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
@@ -54,10 +54,10 @@ struct SchedulesCommand: AsyncParsableCommand {
                 let bytes = try await node.get("/actors/\(address)/history?of=schedules")
                 if common.json { return Console.print(json: bytes) }
                 var table = TextTable([
-                    ("SCHEDULE", .left), ("ACTION", .left), ("COMES", .left), ("NEXT", .left),
+                    ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left), ("NEXT", .left),
                 ])
                 for schedule in actor.schedules ?? [] { table.add(schedule.cells) }
-                Console.print(table.isEmpty ? ["\(address) has no schedule"] : table.lines(.automatic))
+                Console.print(table.isEmpty ? ["\(address) has no schedules"] : table.lines(.automatic))
                 let document: FiringsDocument = try node.decode(from: bytes)
                 guard !document.firings.isEmpty else { return }
                 var firings = TextTable([
@@ -72,12 +72,12 @@ struct SchedulesCommand: AsyncParsableCommand {
 
     struct Cancel: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Ends a schedule of an actor, or of all actors that fit.")
+            abstract: "Cancel a schedule of one actor, or of all matching actors.")
 
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: SteeringArguments
 
-        @Option(help: "The schedule, as `apus schedules` names it.")
+        @Option(help: "The schedule's name, as shown by `apus schedules`.")
         var name: String
 
         func run() async throws { try await target.steer(.unschedule(name: name), common) }

@@ -2,7 +2,7 @@ import ArgumentParser
 
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "status", abstract: "Says whether the node serves, what it holds and what it did.")
+        commandName: "status", abstract: "Show a node's status and activity counters.")
 
     @OptionGroup var common: CommonOptions
 

@@ -9,7 +9,8 @@ struct SteeringArguments: ParsableArguments {
     @OptionGroup var actors: ActorSelection
 
     @Option(
-        help: ArgumentHelp("Who gives the command; the actor keeps it. Else it is $USER.", valueName: "name"))
+        help: ArgumentHelp(
+            "The operator name to record with the command (default: $USER).", valueName: "name"))
     var by: String?
 
     /// Whoever asks, as it stands in the actor's document.
@@ -34,7 +35,7 @@ struct SteeringArguments: ParsableArguments {
                 try await steer(actor, steering, node, common, &counts)
             }
         }
-        let summary = "\(counts.changed) changed, \(counts.same) left as they are, \(counts.refused) refused"
+        let summary = "\(counts.changed) changed, \(counts.same) unchanged, \(counts.refused) rejected"
         if common.json { Console.complain(summary) } else { Console.print(summary) }
         if counts.refused > 0 { throw ExitCode(1) }
     }
@@ -51,7 +52,7 @@ struct SteeringArguments: ParsableArguments {
         } catch {
             guard case .refused = error else { throw error }
             counts.refused += 1
-            said = "refused: \(error)"
+            said = "rejected: \(error)"
         }
         guard common.json else { return Console.print("\(address)  \(Phrases.oneLine(said))") }
         let line = SteeredLine(kind: address.kind.name, key: address.key.parts, detail: said)

@@ -5,45 +5,53 @@ import NIOHTTP1
 
 struct TokensCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "tokens", abstract: "Says who may ask the nodes for what.",
-        discussion: "Nodes ask for tokens if they were started with --operator-token-file.",
+        commandName: "tokens", abstract: "Create, list and revoke access tokens.",
+        discussion: "Nodes require tokens if they were started with --operator-token-file.",
         subcommands: [Create.self, List.self, Revoke.self], defaultSubcommand: List.self)
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Makes a token and prints it, the only time that it is to be seen.",
+            abstract: "Create an access token and print it. The token is shown only once.",
             discussion: """
-                read      look at actors, their histories and databases
-                call      use them: actions, queues, events
-                operate   steer runs, change databases, delete actors; with all of the above
-                cluster   look at and change the cluster and its tokens
+                Scopes:
+                  read      view actors, their histories and their databases
+                  call      call actions, send messages and subscribe to events
+                  operate   read and call, plus manage runs, modify databases and delete actors
+                  cluster   view and change the cluster and its tokens
                 """)
 
         @OptionGroup var common: CommonOptions
 
         @Option(
             help: ArgumentHelp(
-                "read, call, operate or cluster; several with commas, or said several times.",
+                """
+                The token's scopes: read, call, operate or cluster. Separate several with commas, or \
+                repeat the option.
+                """,
                 valueName: "scopes"))
         var may: [String]
 
-        @Option(help: "Whose it is, for lists and the audit.")
+        @Option(help: "A name that identifies the token in lists and in the audit log.")
         var name: String?
 
-        @Option(help: "Only for actors of this kind; several times for several.")
+        @Option(help: "Restrict the token to actors of this kind. Repeat for several kinds.")
         var kind: [String] = []
 
         @Option(
             help: ArgumentHelp(
-                "Only for these keys, such as 'org-1/*'; several times for several.", valueName: "pattern"))
+                """
+                Restrict the token to keys that match this pattern, such as 'org-1/*'. Repeat for several \
+                patterns.
+                """, valueName: "pattern"))
         var key: [String] = []
 
-        @Option(help: ArgumentHelp("How long it is good, such as 90s, 15m, 1h or 30d.", valueName: "time"))
+        @Option(help: ArgumentHelp("The token's lifetime, such as 90s, 15m, 1h or 30d.", valueName: "time"))
         var expires: Age?
 
         @Option(
             help: ArgumentHelp(
-                "How often its holder may ask each node in a second.", valueName: "requests"))
+                "The maximum number of requests per second to each node with this token.",
+                valueName: "requests"))
         var rate: Int?
 
         func run() async throws {
@@ -71,7 +79,8 @@ struct TokensCommand: AsyncParsableCommand {
     }
 
     struct List: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Lists the tokens, without the secrets.")
+        static let configuration = CommandConfiguration(
+            abstract: "List access tokens, without their secrets.")
 
         @OptionGroup var common: CommonOptions
 
@@ -82,22 +91,22 @@ struct TokensCommand: AsyncParsableCommand {
                 if common.json { return Console.print(json: bytes) }
                 let page: Page = try node.decode(from: bytes)
                 var table = TextTable([
-                    ("ID", .left), ("NAME", .left), ("MAY", .left), ("KINDS", .left), ("KEYS", .left),
+                    ("ID", .left), ("NAME", .left), ("SCOPES", .left), ("KINDS", .left), ("KEYS", .left),
                     ("EXPIRES", .left),
                 ])
                 for token in page.tokens { table.add(token.cells) }
                 Console.print(
-                    table.isEmpty ? ["there is none but the operator's"] : table.lines(.automatic))
+                    table.isEmpty ? ["no tokens other than the operator token"] : table.lines(.automatic))
             }
         }
     }
 
     struct Revoke: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Ends a token, at all nodes.")
+        static let configuration = CommandConfiguration(abstract: "Revoke an access token on all nodes.")
 
         @OptionGroup var common: CommonOptions
 
-        @Argument(help: "Its id or its name.")
+        @Argument(help: "The token's ID or name.")
         var token: String
 
         func run() async throws {
@@ -128,7 +137,7 @@ private struct TokenDocument: Decodable, Sendable {
 
     var sentence: String {
         let actors = "\(kinds.isEmpty ? "actors of all kinds" : kinds.joined(separator: ", "))"
-        let keys = keys.isEmpty ? "" : " with keys like \(keys.joined(separator: ", "))"
+        let keys = keys.isEmpty ? "" : " with keys matching \(keys.joined(separator: ", "))"
         return "may \(may.joined(separator: ", ")) \(actors)\(keys); expires \(end)"
     }
 

@@ -2,11 +2,11 @@ import ArgumentParser
 
 struct TypesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "types", abstract: "Prints what the program's actors take and give, for TypeScript.",
+        commandName: "types", abstract: "Print TypeScript declarations for the node's actors.",
         discussion: """
             apus types > actors.d.ts
 
-            With --json it prints the same as OpenAPI, for other languages.
+            With --json, the command prints an OpenAPI document instead, for use with other languages.
             """)
 
     @OptionGroup var common: CommonOptions

@@ -6,11 +6,12 @@ import Identifiers
 extension RunsCommand {
     struct Watch: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows a run while it goes on, until it ends.",
+            abstract: "Follow a run until it ends.",
             discussion: """
-                On a terminal the picture is redrawn in place; otherwise, a line is printed for each change.
-                With --json, each change is one line with the whole JSON. Over a node that stops answering the
-                command goes on when it is back. Ends with 1 if the run fails or is cancelled.
+                On a terminal, the display is redrawn in place. Otherwise, each change is printed on \
+                its own line, as a complete JSON document if you pass --json. The command reconnects \
+                if the node becomes unreachable. It exits with status 1 if the run fails or is \
+                cancelled.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -18,12 +19,14 @@ extension RunsCommand {
 
         @Option(
             help: ArgumentHelp(
-                "Time between two looks, at a node that does not tell changes by itself.",
+                "The polling interval, for nodes that do not stream changes.",
                 valueName: "seconds"))
         var every = 0.5
 
         func validate() throws {
-            guard 0.05...3_600 ~= every else { throw ValidationError("--every must be 0.05 to 3600 seconds") }
+            guard 0.05...3_600 ~= every else {
+                throw ValidationError("--every must be between 0.05 and 3600 seconds")
+            }
         }
 
         func run() async throws {
@@ -62,7 +65,7 @@ extension RunsCommand {
                 case .event(let event):
                     isAway = false
                     do { try actor.take(event) } catch {
-                        throw OperatorFailure.foreign(node.location, "an event cannot be read (\(error))")
+                        throw OperatorFailure.foreign(node.location, "cannot decode an event (\(error))")
                     }
                     guard !actor.isPartial else { continue }
                     guard let document = actor.document else {
@@ -71,7 +74,7 @@ extension RunsCommand {
                     look = try RunLook(node, address, document, actor.history)
                 case .silence:
                     if !isAway {
-                        display.note("the node at \(node.location) does not answer; waiting for it")
+                        display.note("the node at \(node.location) is not responding; waiting")
                     }
                     isAway = true
                 case .second: break
@@ -105,7 +108,7 @@ extension RunsCommand {
                     return try await RunLook(node, address)
                 } catch {
                     guard case .unreachable = error else { throw error }
-                    if !isAway { display.note("the node at \(node.location) does not answer; asking again") }
+                    if !isAway { display.note("the node at \(node.location) is not responding; retrying") }
                     isAway = true
                 }
             }

@@ -18,7 +18,8 @@ package struct Instant: Hashable, Comparable, Sendable, Decodable {
         }
         let text = try container.decode(String.self)
         guard let instant = Instant(text) else {
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\"\(text)\" is no time")
+            throw DecodingError.dataCorruptedError(
+                in: container, debugDescription: "\"\(text)\" is not a valid time")
         }
         self = instant
     }

@@ -18,15 +18,18 @@ package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .unreachable(let node, .unreachable(let reason)):
-            "there is no node at \(node) (\(reason)); start one, or name another with --node URL or APUS_NODE"
-        case .unreachable(let node, let failure): "the node at \(node) did not answer: \(failure)"
+            """
+            cannot connect to \(node) (\(reason)); start a node, or specify another one with --node URL \
+            or APUS_NODE
+            """
+        case .unreachable(let node, let failure): "the node at \(node) did not respond: \(failure)"
         case .ended(let sentence): sentence
         case .refused(let error):
             error.code == "unauthenticated"
                 ? error.message.split(separator: ":")[0]
-                    + "; give it by --access-token-file FILE or APUS_ACCESS_TOKEN"
-                : error.metadata["known"].map { "\(error.message); known are: \($0)" } ?? error.message
-        case .foreign(let node, let detail): "what answers at \(node) is no Apus node: \(detail)"
+                    + "; provide a token with --access-token-file FILE or APUS_ACCESS_TOKEN"
+                : error.metadata["known"].map { "\(error.message); expected one of: \($0)" } ?? error.message
+        case .foreign(let node, let detail): "the server at \(node) is not an Apus node: \(detail)"
         }
     }
 
@@ -94,7 +97,7 @@ package struct NodeConnection: Sendable {
     ) async throws(OperatorFailure) -> [UInt8] {
         let body: [UInt8]
         do { body = Array(try JSONEncoder().encode(document)) } catch {
-            throw .refused(.badRequest("the request cannot be written as JSON"))
+            throw .refused(.badRequest("cannot encode the request as JSON"))
         }
         return try await send(.POST, path, body)
     }
@@ -144,7 +147,7 @@ package struct NodeConnection: Sendable {
         if let refusal = try? JSONDecoder().decode(RefusalDocument.self, from: Data(reply.body)) {
             throw .refused(refusal.error)
         }
-        throw .foreign(location, "\(path) answered with status \(reply.status)")
+        throw .foreign(location, "\(path) returned status \(reply.status)")
     }
 
     /// Reads JSON as what it should be.
@@ -153,7 +156,7 @@ package struct NodeConnection: Sendable {
     ) throws(OperatorFailure) -> Value {
         do {
             return try JSONDecoder().decode(Value.self, from: Data(bytes))
-        } catch { throw .foreign(location, "its JSON cannot be read (\(error))") }
+        } catch { throw .foreign(location, "cannot decode its JSON (\(error))") }
     }
 
     package func actor(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {

@@ -12,7 +12,7 @@ package enum ActorText {
     /// What `actors show` and `runs show` say of the actor itself.
     static func facts(_ actor: ActorDocument) -> [(String, String)] {
         var facts = [("created", Phrases.time(actor.createdAt))]
-        facts.append(("in memory", actor.awake ? "yes" : "no, it hibernates"))
+        facts.append(("in memory", actor.awake ? "yes" : "no (hibernating)"))
         let queues = actor.queues.sorted { $0.key < $1.key }.map { "\($0.key) (\($0.value))" }
         if !queues.isEmpty { facts.append(("queues", queues.joined(separator: ", "))) }
         return facts
@@ -40,7 +40,7 @@ package enum ActorText {
             return [kind.map { "no actors of kind \($0)" } ?? "no actors yet"]
         }
         var table = TextTable([
-            ("ACTOR", .left), ("RUN", .left), ("FOR", .right), ("WAITS FOR", .left), ("STATE", .left),
+            ("ACTOR", .left), ("RUN", .left), ("FOR", .right), ("WAITING FOR", .left), ("STATE", .left),
         ])
         for actor in list.actors {
             let run = actor.run
@@ -70,16 +70,19 @@ package enum ActorText {
             ("actors", "\(status.actorsAwake) in memory, \(status.timers) timers pending"),
             (
                 "requests",
-                "\(status.requests), of which \(status.repliesRepeated) were answered from the record"
+                "\(status.requests) (\(status.repliesRepeated) duplicates)"
             ),
             ("work", "\(status.records) records, \(status.steps) steps"),
             (
-                "turnover",
+                "lifecycle",
                 "\(status.creations) created, \(status.wakes) woken, \(status.hibernations) hibernated"
             ),
-            ("backlog", "\(backlog) durable and not yet in the tables"),
+            ("backlog", "\(backlog) durable but not yet applied"),
             ("partitions", String(status.partitions)),
-            ("identity", "cluster \(status.cluster), store \(status.store), start \(status.incarnation)"),
+            (
+                "identity",
+                "cluster \(status.cluster), store \(status.store), incarnation \(status.incarnation)"
+            ),
         ]
         let title = style(.bold, "node \(status.node)") + " at \(location)  " + style(.green, "serving")
         return [title] + facts.map { line($0, $1, style) }

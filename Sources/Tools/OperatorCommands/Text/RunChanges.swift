@@ -31,7 +31,7 @@ package struct RunChanges: Sendable {
         line += "\(entry.kind) " + style.status(entry.status)
         let took = RunText.took(entry)
         if !took.isEmpty { line += " in \(took)" }
-        if let attempts = entry.attempts, attempts > 1 { line += ", \(attempts) tries" }
+        if let attempts = entry.attempts, attempts > 1 { line += ", \(attempts) attempts" }
         let result = RunText.result(entry, now)
         if !result.isEmpty { line += "  \(result)" }
         if let failure = RunText.failures(entry).last { line += "  " + style(.red, failure) }

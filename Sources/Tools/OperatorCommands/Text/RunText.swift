@@ -44,16 +44,16 @@ package struct RunText: Sendable {
             return (waiting(run, entries, now).map { [$0] } ?? []) + troubles(run)
         }
         let isOver = run.hasEnded && run.status != "failed"
-        return (isOver ? [] : [("why", Phrases.oneLine(explanation))]) + troubles(run, isExplained: true)
+        return (isOver ? [] : [("details", Phrases.oneLine(explanation))]) + troubles(run, isExplained: true)
     }
 
     private static func troubles(_ run: RunDocument, isExplained: Bool = false) -> [(String, String)] {
         var troubles: [(String, String)] = []
         if let reason = run.reason, !isExplained {
-            troubles.append((run.status == "stalled" ? "stalled by" : "because", Phrases.oneLine(reason)))
+            troubles.append((run.status == "stalled" ? "stalled by" : "reason", Phrases.oneLine(reason)))
         }
         for strike in run.strikes ?? [] where strike.reason != run.reason {
-            troubles.append(("strike", "\(Phrases.time(strike.at)): \(Phrases.oneLine(strike.reason))"))
+            troubles.append(("fault", "\(Phrases.time(strike.at)): \(Phrases.oneLine(strike.reason))"))
         }
         if let failure = run.failure { troubles.append(("failed with", phrase(failure))) }
         return troubles
@@ -63,7 +63,7 @@ package struct RunText: Sendable {
     static func steering(_ run: RunDocument) -> [(String, String)] {
         (run.steering ?? []).map { command in
             let person = command.by.map { " by \($0)" } ?? ""
-            return ("steered", Phrases.oneLine("\(Phrases.time(command.at))\(person): \(command.outcome)"))
+            return ("command", Phrases.oneLine("\(Phrases.time(command.at))\(person): \(command.outcome)"))
         }
     }
 
@@ -72,11 +72,11 @@ package struct RunText: Sendable {
         _ run: RunDocument, _ entries: [EntryDocument], _ now: Instant
     ) -> (String, String)? {
         guard let what = run.waitingFor, !run.hasEnded else { return nil }
-        if run.status == "running" { return ("now in", what) }
+        if run.status == "running" { return ("executing", what) }
         let entry = entries.last { $0.status == run.status && $0.path.isEmpty == false }
         let time = entry.flatMap { $0.until ?? $0.retryAt ?? $0.deadline }
         let suffix = time.map { ", until \(Phrases.time($0)) (\(Phrases.until($0, now)))" } ?? ""
-        return ("waits for", what + suffix)
+        return ("waiting for", what + suffix)
     }
 
     static func phrase(_ failure: FailureDocument) -> String {
@@ -130,7 +130,7 @@ package struct RunText: Sendable {
                 let more = messages.count > 1 ? " and \(messages.count - 1) more" : ""
                 return "\(first.queue) \(Phrases.brief(first.body))\(more)"
             }
-            return entry.deadline.map { "gives up \(Phrases.until($0, now))" } ?? ""
+            return entry.deadline.map { "times out \(Phrases.until($0, now))" } ?? ""
         case "send": return entry.to.map { "to \($0)" } ?? ""
         case "call":
             let value = entry.status == "completed" ? Phrases.brief(entry.value) : ""
@@ -141,7 +141,7 @@ package struct RunText: Sendable {
             let winner = entry.branches?.first { $0.status == "completed" }
             return winner.map { "\($0.name) \(Phrases.brief($0.value))" } ?? ""
         default:
-            if let retry = entry.retryAt { return "next try \(Phrases.until(retry, now))" }
+            if let retry = entry.retryAt { return "next attempt \(Phrases.until(retry, now))" }
             return Phrases.brief(entry.value)
         }
     }

@@ -49,8 +49,8 @@ package struct StuckRuns {
 
     package func lines(_ style: Style) -> [String] {
         let found = found()
-        guard !found.isEmpty else { return ["no run is stuck"] }
-        var table = TextTable([("ACTOR", .left), ("RUN", .left), ("FOR", .right), ("WHY", .left)])
+        guard !found.isEmpty else { return ["no stuck runs"] }
+        var table = TextTable([("ACTOR", .left), ("RUN", .left), ("FOR", .right), ("REASON", .left)])
         for (actor, run) in found {
             table.add([
                 .init(actor.description), .init(run.status, Style.colour(ofStatus: run.status)),
