@@ -17,7 +17,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 	deploy/chaos/mix --seconds $$(( $(MINUTES) * 60 )) $(if $(SEED),--seed $(SEED)) \
 		$(if $(FAULTS),--faults "$(FAULTS)") $(if $(REPORT),--report $(REPORT)) || status=$$?; \
 	if [ $$status = 0 ]; then deploy/chaos/cluster down; \
-	else echo "what happened is in $$CHAOS_DIR; to end it:"; \
+	else echo "the logs are in $$CHAOS_DIR; to stop the cluster, run:"; \
 		echo "CHAOS_IN=$(1) CHAOS_DIR=$$CHAOS_DIR deploy/chaos/cluster down"; fi; \
 	exit $$status
 
@@ -25,14 +25,14 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 .PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist format clean
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check
 
-help: ## Show this list
+help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-deps: ## Install the C libraries that are missing
-	@command -v swift > /dev/null || { echo "Swift 6.2 or newer is needed: https://swift.org/install" >&2; exit 1; }
+deps: ## Install missing C libraries
+	@command -v swift > /dev/null || { echo "Swift 6.2 or newer is required: https://swift.org/install" >&2; exit 1; }
 	@./Scripts/install-missing $(DEBIAN_PACKAGES)
 
-run: deps ## Start a node, kill it in the middle of its work, and watch nothing get lost
+run: deps ## Run the demo: kill a busy node and verify that no data is lost
 	@for product in announced outside-world apus demo; do \
 		swift build -c release --product $$product || exit 1; \
 	done
@@ -45,33 +45,33 @@ test: deps lint ## Check the style, build, and run all tests
 	./Scripts/count-instructions
 	./Scripts/run-tests
 
-lint: ## Say what `make format` would change, and what it cannot mend
+lint: ## Report style violations without changing files
 	swift format lint --strict --parallel --recursive Package.swift Sources Tests Examples \
 		Benchmarks/Package.swift Benchmarks/Sources
 
-bench: deps ## Measure speed and memory beside the machine's limits
+bench: deps ## Run the speed and memory benchmarks
 	@./Scripts/install-missing wrk nginx-light
 	cd Benchmarks && swift run -c release bench
 
-bench-compare: deps ## Measure in turns with the commit BASE: PAIRS=10 times, all or some SECTIONS
+bench-compare: deps ## Compare benchmarks with the commit BASE (options: PAIRS=10, SECTIONS)
 	@./Scripts/install-missing python3 wrk nginx-light
 	Benchmarks/compare.py --pairs $(PAIRS) $(BASE) $(SECTIONS)
 
-bench-peers: deps ## Do the same durable steps with Apus, and with DBOS on SQLite and on PostgreSQL
+bench-peers: deps ## Compare durable steps with DBOS on SQLite and on PostgreSQL
 	@./Scripts/install-missing python3-venv postgresql strace
 	cd Benchmarks && swift build -c release && peers/compare
 
 fuzz: deps ## Fuzz every decoder for SECONDS_EACH=10 seconds
 	./Scripts/fuzz $(SECONDS_EACH)
 
-guide: deps ## Build the package of docs/start/tutorial.md outside of this repository, and run its tests and its server
+guide: deps ## Build, test and run the tutorial's package outside this repository
 	@./Scripts/install-missing curl
 	@./Scripts/try-guide
 
-dist: deps ## Make what a release consists of, below dist/, and try each piece in an empty Debian (root)
+dist: deps ## Build the release artifacts in dist/ and test them in a clean Debian (needs root)
 	@./Scripts/dist
 
-image: ## Build the container image apus:local (without a registry, run deploy/base-images before)
+image: ## Build the container image apus:local (without a registry, run deploy/base-images first)
 	docker build -f deploy/Dockerfile -t apus:local .
 
 cluster-up: image ## Start a cluster in containers: three nodes, or LAYOUT=zones with five in three zones
@@ -79,31 +79,31 @@ cluster-up: image ## Start a cluster in containers: three nodes, or LAYOUT=zones
 	$(COMPOSE) -p apus -f $(COMPOSE_FILE) up -d
 	@deploy/wait-for-cluster $(COMPOSE_FILE)
 
-cluster-backup: ## Back it up now and each hour, into the folder BACKUPS=backups
+cluster-backup: ## Back up the cluster now and every hour to the folder BACKUPS=backups
 	@mkdir -p "$(BACKUPS)"
 	APUS_BACKUPS="$$(cd "$(BACKUPS)" && pwd)" APUS_BACKUP_USER=$$(id -u):$$(id -g) \
 		$(COMPOSE) -p apus -f $(COMPOSE_FILE) -f deploy/docker-compose.backup.yml up -d backup
 
-cluster-down: ## Stop it, and its backups. The volumes stay; VOLUMES=delete deletes them as well
+cluster-down: ## Stop the cluster and its backups (VOLUMES=delete also deletes the data)
 	$(COMPOSE) -p apus -f $(COMPOSE_FILE) down --remove-orphans $(if $(filter delete,$(VOLUMES)),-v)
 
 image-chaos: image
 	docker build -f deploy/Dockerfile --target chaos -t apus:chaos .
 
-chaos: image-chaos ## Random faults in containers under load for MINUTES=10, and a verdict (root; SEED, REPORT)
+chaos: image-chaos ## Inject random faults into containers under load for MINUTES=10 (needs root; SEED, REPORT)
 	@$(call chaos,containers)
 
-chaos-local: deps ## The same with plain processes in network namespaces, without Docker (root)
+chaos-local: deps ## Run the chaos test in network namespaces instead of Docker (needs root)
 	@./Scripts/install-missing curl openssl iproute2 iptables e2fsprogs gcc libc6-dev
 	@for product in $(CHAOS_PROGRAMS); do swift build -c release --product $$product || exit 1; done
 	@$(call chaos,processes)
 
-deploy-check: ## Check what is below deploy/ with the programs that are here, and say what was not checked
+deploy-check: ## Validate the files in deploy/ with the installed tools
 	@deploy/check
 
 format: ## Format all Swift sources in place
 	swift format format --in-place --parallel --recursive Package.swift Sources Tests Examples \
 		$(wildcard Benchmarks)
 
-clean: ## Remove everything that was built
+clean: ## Remove all build output
 	rm -rf .build .build-dist dist Benchmarks/.build Benchmarks/bench-data

@@ -114,9 +114,9 @@ struct Audit: Sendable {
             tally.work += count
             tally.expect(count, all, "counter/\(key) counted")
             for value in 1...all where !answered.contains(value) {
-                tally.lost.append("counter/\(key) never answered \(value)")
+                tally.lost.append("counter/\(key) never returned \(value)")
             }
-            tally.expect(ledger.counts[key]?.count ?? 0, all, "counter/\(key) answers")
+            tally.expect(ledger.counts[key]?.count ?? 0, all, "counter/\(key) responses")
         }
         return tally
     }
@@ -219,10 +219,10 @@ struct Audit: Sendable {
         tally.expect(keys.count, expected, what)
         for (key, calls) in keys {
             if calls.count > 1 + Self.kills {
-                tally.doubled.append("\(what) came \(calls.count) times under the key \(key)")
+                tally.doubled.append("\(what) was called \(calls.count) times with the key \(key)")
             }
             if completedBefore.contains(key), calls.contains(where: { $0.at >= restartedAt }) {
-                tally.doubled.append("\(what) was recorded before the kill, and was performed again")
+                tally.doubled.append("\(what) was recorded before the kill, but was executed again")
             }
         }
     }
@@ -236,7 +236,7 @@ struct Audit: Sendable {
             guard let actor = await actor(tally.program, key),
                 let history: HistoryDocument = try? await caller.json("\(path)/history")
             else {
-                tally.lost.append("\(path) is gone")
+                tally.lost.append("\(path) is missing")
                 continue
             }
             let look = RunText(actor: actor, history: history)
@@ -244,7 +244,7 @@ struct Audit: Sendable {
             tally.work += done.count
             tally.expect(done.count, steps, "\(ActorText.name(look.actor)) steps")
             for step in done where !keysCalled.contains(step.idempotencyKey ?? "") {
-                tally.lost.append("\(ActorText.name(look.actor)) \(step.path) was never called outside")
+                tally.lost.append("\(ActorText.name(look.actor)) \(step.path) never called the mock services")
             }
             let status = look.actor.run?.status ?? "absent"
             if status != "completed" {

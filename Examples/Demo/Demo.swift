@@ -38,7 +38,7 @@ enum Demo {
             let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
             source.setEventHandler {
                 stage.cleanUp()
-                print("\ninterrupted; the processes are ended and their data is removed")
+                print("\ninterrupted; stopped the processes and removed their data")
                 exit(128 + number)
             }
             source.resume()
@@ -73,7 +73,7 @@ struct Show {
         let asks = Ask.all
         let runs = Set(Plan.finite.flatMap { kind, keys in keys.map { "/actors/\(kind)/\($0)" } })
         screen.say(
-            "sending \(asks.count) requests: \(runs.count) runs that end, work for \(loops) that never do")
+            "sending \(asks.count) requests to \(runs.count) finite runs and \(loops) long-running loops")
         let traffic = Traffic(caller: caller, ledger: ledger, duration: Self.trafficTime)
         let sending = Task { await traffic.run(asks) }
         defer { sending.cancel() }
@@ -93,15 +93,18 @@ struct Show {
     private mutating func startPrograms() async throws {
         outside = try await stage.start("outside-world", ["--listen", "127.0.0.1:0"], [:])
         screen.say(
-            "started the outside world (pid \(outside.pid)): it stands in for payments, mail, shipping")
+            "started mock services for payments, mail and shipping (pid \(outside.pid))")
         let world = HTTPCaller(host: "127.0.0.1", port: outside.port)
         try await world.tell("/_fail", #"{"path":"/jobs/","times":\#(Self.failingJobs),"status":500}"#)
         try await world.tell(
             "/_fail", #"{"path":"/","times":-1,"status":200,"delayMs":\#(Self.outsideDelayMs)}"#)
         screen.say(
-            "it answers \(Self.outsideDelayMs) ms late, and fails \(Self.failingJobs) jobs at first")
+            """
+            they respond after \(Self.outsideDelayMs) ms and fail \(Self.failingJobs) jobs on the first \
+            attempt
+            """)
         node = try await startNode(port: 0)
-        screen.say("started a node with the announced programs (pid \(node.pid)) on port \(node.port)")
+        screen.say("started a node with the example actors (pid \(node.pid)) on port \(node.port)")
     }
 
     private func startNode(port: Int) async throws -> Child {
@@ -135,13 +138,17 @@ struct Show {
         let figures = ledger.now
         screen.say(
             screen.style(
-                .red, "killed the node (pid \(pid), SIGKILL) with \(picture.isUnderWay) runs under way"))
+                .red, "killed the node (pid \(pid), SIGKILL) with \(picture.isUnderWay) runs in progress"))
         screen.print([
-            "        \(picture.inStep) in the middle of a step, \(picture.asleep) asleep, "
-                + "\(picture.waiting) waiting for a message",
-            "        until then: \(figures.acknowledged) requests acknowledged, "
-                + "\(picture.completed) runs completed",
-            "        requests without an answer are repeated under their identity",
+            """
+                    \(picture.inStep) in the middle of a step, \(picture.asleep) sleeping, \
+            \(picture.waiting) waiting for a message
+            """,
+            """
+                    before the kill: \(figures.acknowledged) requests acknowledged, \(picture.completed) \
+            runs completed
+            """,
+            "        clients retry unanswered requests with the same request ID",
         ])
         try await Task.sleep(for: .milliseconds(500))
         return picture
@@ -152,7 +159,7 @@ struct Show {
         node = try await startNode(port: node.port)
         let took = (ContinuousClock.now - begin) / .milliseconds(1)
         screen.say(
-            screen.style(.green, "started the node again (pid \(node.pid)), serving after \(Int(took)) ms"))
+            screen.style(.green, "restarted the node (pid \(node.pid)), serving after \(Int(took)) ms"))
     }
 
     /// Shows the runs finish, until all have and every queue is worked off.
@@ -180,16 +187,16 @@ struct Show {
             if !figures.refusals.isEmpty { break }
             try await Task.sleep(for: .milliseconds(250))
         }
-        for refusal in ledger.now.refusals.prefix(5) { screen.say("refused: \(refusal)") }
+        for refusal in ledger.now.refusals.prefix(5) { screen.say("rejected: \(refusal)") }
         screen.say(
             screen.style(
                 .red,
-                "gave up waiting: \(left.count) runs have not ended, \(backlog) jobs or prompts are open"))
+                "timed out: \(left.count) runs have not ended, \(backlog) jobs or prompts are pending"))
     }
 
     private func checkNode() throws {
         for child in [node, outside] where !stage.isRunning(child.pid) {
-            throw StageFailure(description: "\(child.name) (pid \(child.pid)) ended by itself")
+            throw StageFailure(description: "\(child.name) (pid \(child.pid)) exited unexpectedly")
         }
     }
 

@@ -10,7 +10,7 @@ extension HTTPCaller {
         guard reply.isSuccess else {
             throw StageFailure(
                 description:
-                    "\(path) answered with \(reply.status): \(String(decoding: reply.body, as: UTF8.self))")
+                    "\(path) returned \(reply.status): \(String(decoding: reply.body, as: UTF8.self))")
         }
         return try JSONDecoder().decode(type, from: Data(reply.body))
     }
@@ -18,7 +18,7 @@ extension HTTPCaller {
     func tell(_ path: String, _ body: String) async throws {
         let reply = try await send(.POST, path, body: Array(body.utf8))
         guard reply.isSuccess else {
-            throw StageFailure(description: "\(path) answered with \(reply.status)")
+            throw StageFailure(description: "\(path) returned \(reply.status)")
         }
     }
 }

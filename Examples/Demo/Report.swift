@@ -24,19 +24,22 @@ extension Show {
             screen.print(["  " + screen.style(.red, problem)])
         }
         screen.print([
-            "  Steps include turns. An effect is repeated if the kill came between its call and its record:",
-            "  it is asked for again under the same idempotency key, by which the service knows it.", "",
+            """
+              Steps include turns. An effect is repeated if the node was killed before it recorded the \
+            result:
+            """,
+            "  the retry has the same idempotency key, so the service can recognize it as a duplicate.", "",
         ])
         if lost == 0, doubled == 0 {
             screen.print([
-                "  " + screen.style(.green, "Nothing was lost, and no turn happened twice."),
-                "  Compared: the outside world's record, every reply, every state and every history.",
+                "  " + screen.style(.green, "Nothing was lost, and no turn ran twice."),
+                "  Checked: the calls recorded by the mock services, and every response, state and history.",
             ])
         } else {
             screen.print([
                 "  "
                     + screen.style(
-                        .red, "NOT AS PROMISED: \(lost) results lost, \(doubled) things done twice.")
+                        .red, "FAILED: \(lost) results lost, \(doubled) operations duplicated.")
             ])
         }
         return lost == 0 && doubled == 0
@@ -56,7 +59,7 @@ extension Show {
         let own = URL(fileURLWithPath: CommandLine.arguments[0]).deletingLastPathComponent().relativePath
         let node = "http://127.0.0.1:7420"
         screen.print([
-            "", "Go on by hand:", "",
+            "", "Try it yourself:", "",
             "  \(own)/outside-world &",
             "  \(own)/announced serve &",
             "  curl -X PUT \(node)/actors/order/o-1",
@@ -65,7 +68,7 @@ extension Show {
             "  curl \(node)/actors/order/o-1/queues/approval -d '{\"body\": {\"approved\": true}}'",
             "  curl \(node)/actors/counter/c-1/actions/increment -d 4",
             "  \(own)/apus runs watch order o-1",
-            "", "Data is in ./apus-data then. README.md shows how to write an actor of your own.",
+            "", "The node stores its data in ./apus-data. See README.md to write your own actor.",
         ])
     }
 }

@@ -38,7 +38,7 @@ final class Stage: Sendable {
         let path = programs.appendingPathComponent(program).path
         guard FileManager.default.isExecutableFile(atPath: path) else {
             throw StageFailure(
-                description: "\(path) is not there; build it: swift build --product \(program)")
+                description: "\(path) does not exist; build it with: swift build --product \(program)")
         }
         let log = directory.appendingPathComponent("\(program)-\(UUID().uuidString.prefix(8)).log").path
         let pid = try Self.spawn(path, arguments, environment, log: log)
@@ -49,11 +49,12 @@ final class Stage: Sendable {
             let said = (try? String(contentsOfFile: log, encoding: .utf8)) ?? ""
             if let port = Self.port(in: said) { return Child(name: program, pid: pid, port: port) }
             guard isRunning(pid) else {
-                throw StageFailure(description: "\(program) ended at once. It said:\n\(said.suffix(2_000))")
+                throw StageFailure(
+                    description: "\(program) exited during startup. Its output:\n\(said.suffix(2_000))")
             }
             try await Task.sleep(for: .milliseconds(10))
         }
-        throw StageFailure(description: "\(program) did not say within 20 s where it listens")
+        throw StageFailure(description: "\(program) did not start listening within 20 s")
     }
 
     /// `listening on 127.0.0.1:7420`, at the beginning of a whole line or later in it.
@@ -134,7 +135,7 @@ final class Stage: Sendable {
         var pid: pid_t = 0
         let error = posix_spawn(&pid, path, &actions, &attributes, words, settings)
         guard error == 0 else {
-            throw StageFailure(description: "\(path) cannot be started: \(String(cString: strerror(error)))")
+            throw StageFailure(description: "cannot start \(path): \(String(cString: strerror(error)))")
         }
         return pid
     }

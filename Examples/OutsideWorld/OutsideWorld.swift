@@ -8,22 +8,23 @@ import OutsideWorldServer
 struct OutsideWorld: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "outside-world",
-        abstract: "Stands in for the outside services: records each call, and fails or delays when told to.",
+        abstract: "Serve mock services that record each call and can inject failures and delays.",
         discussion: """
-            Any method and path is recorded and answered 200 with JSON.
-              GET /_calls      all recorded calls, in order        DELETE /_calls   forget them
-                               (/_calls?prefix=PATH: those whose path begins so)
-              POST /_fail      {"path": prefix, "times": n, "status": 500, "delayMs": 0}
-                               (times -1: until cleared)           DELETE /_fail    clear all faults
+            Every request is recorded and gets a 200 response with a JSON body, except for:
+              GET /_calls      list the recorded calls in order; filter with ?prefix=PATH
+              DELETE /_calls   clear the recorded calls
+              POST /_fail      inject a fault; times -1 lasts until it is cleared:
+                               {"path": prefix, "times": n, "status": 500, "delayMs": 0}
+              DELETE /_fail    clear all faults
             """)
 
-    @Option(help: "Address and port to listen on; port 0 takes any free one.")
+    @Option(help: "The HOST:PORT to listen on. Port 0 selects a free port.")
     var listen = "127.0.0.1:7500"
 
     func run() async throws {
         let pieces = listen.split(separator: ":", omittingEmptySubsequences: false)
         guard pieces.count >= 2, let last = pieces.last, let port = UInt16(last) else {
-            throw ValidationError("--listen takes HOST:PORT, not \"\(listen)\"")
+            throw ValidationError("--listen must be HOST:PORT, not \"\(listen)\"")
         }
         let host = pieces.dropLast().joined(separator: ":").trimmingCharacters(in: ["[", "]"])
         let (signals, sources) = Self.terminationSignals()

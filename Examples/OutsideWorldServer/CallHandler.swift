@@ -26,7 +26,7 @@ final class CallHandler: ChannelInboundHandler {
                 head = nil
                 let limit = world.limits.bodyBytesMax
                 write(
-                    World.refusal(.payloadTooLarge, "the body is larger than \(limit) bytes"),
+                    World.refusal(.payloadTooLarge, "the body exceeds the limit of \(limit) bytes"),
                     keepAlive: false, context: context)
                 return
             }

@@ -42,9 +42,11 @@ public struct Fault: Codable, Hashable, Sendable {
 
     /// Why the fault cannot be played, or nil.
     var objection: String? {
-        if times < -1 || times == 0 { return "times is the number of calls, or -1 for all until cleared" }
-        if !(200...599 ~= status) { return "status lies between 200 and 599" }
-        if !(0...Self.delayMsMax ~= delayMs) { return "delayMs lies between 0 and \(Self.delayMsMax)" }
+        if times < -1 || times == 0 {
+            return "times must be a positive number of calls, or -1 for all calls until cleared"
+        }
+        if !(200...599 ~= status) { return "status must be between 200 and 599" }
+        if !(0...Self.delayMsMax ~= delayMs) { return "delayMs must be between 0 and \(Self.delayMsMax)" }
         return nil
     }
 

@@ -132,7 +132,7 @@ final class World: Sendable {
             return response
         case .full:
             return Self.refusal(
-                .insufficientStorage, "the record of calls is full; DELETE /_calls makes room")
+                .insufficientStorage, "the call log is full; clear it with DELETE /_calls")
         }
     }
 
@@ -162,7 +162,7 @@ final class World: Sendable {
             log.withLock { $0.add(fault) }
             return Response(status: .ok, json: Data(#"{"ok":true}"#.utf8))
         default:
-            return Self.refusal(.methodNotAllowed, "\(method.rawValue) \(path) has no meaning")
+            return Self.refusal(.methodNotAllowed, "\(method.rawValue) \(path) is not supported")
         }
     }
 

@@ -55,12 +55,12 @@ tests:
         alertname: ApusNodeAway
         exp_alerts:
           - exp_labels: { job: apus, instance: "a:7420", severity: page }
-            exp_annotations: { summary: "a:7420 does not answer" }
+            exp_annotations: { summary: "a:7420 is not responding" }
       - eval_time: 5m
         alertname: ApusPartitionsWithoutOwner
         exp_alerts:
           - exp_labels: { job: apus, severity: page }
-            exp_annotations: { summary: "7 partitions have no owner: their actors cannot be reached" }
+            exp_annotations: { summary: "7 partitions have no owner; their actors are unavailable" }
       # Not at once: a start has a backlog, too.
       - { eval_time: 3m, alertname: ApusBacklog }
       - eval_time: 10m
@@ -68,17 +68,17 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: page }
             exp_annotations:
-              summary: "b:7420 writes its tables slower than records come; above 512 MiB it refuses requests"
+              summary: "b:7420 has a growing state store backlog; it rejects requests above 512 MiB"
       - eval_time: 5m
         alertname: ApusActorsUnreadable
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: page }
-            exp_annotations: { summary: "the program at b:7420 cannot read the state of 3 actors" }
+            exp_annotations: { summary: "the program at b:7420 cannot decode the state of 3 actors" }
       - eval_time: 10m
         alertname: ApusRunsStalled
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: ticket }
-            exp_annotations: { summary: "4 runs at b:7420 do not fit their code" }
+            exp_annotations: { summary: "4 runs at b:7420 are incompatible with the deployed code" }
       - eval_time: 20m
         alertname: ApusActorsQuarantined
         exp_alerts:
@@ -88,7 +88,7 @@ tests:
         alertname: ApusStepsFail
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: ticket }
-            exp_annotations: { summary: "more than half of the attempts of steps at b:7420 fail" }
+            exp_annotations: { summary: "more than half of the step attempts at b:7420 fail" }
       - eval_time: 50m
         alertname: ApusMessagesUndelivered
         exp_alerts:
@@ -98,12 +98,12 @@ tests:
         alertname: ApusDiskFull
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: page }
-            exp_annotations: { summary: "the disk of b:7420 has less than a tenth of its space left" }
+            exp_annotations: { summary: "the disk of b:7420 has less than 10% free space" }
       - eval_time: 20m
         alertname: ApusCertificateEnds
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", certificate: clients, severity: ticket }
-            exp_annotations: { summary: "the certificate of b:7420 for clients ends within two weeks" }
+            exp_annotations: { summary: "the certificate of b:7420 for clients expires within two weeks" }
       - eval_time: 20m
         alertname: ApusBackupOld
         exp_alerts:
@@ -119,7 +119,7 @@ tests:
         alertname: ApusPartitionsAtRisk
         exp_alerts:
           - exp_labels: { severity: page, job: apus }
-            exp_annotations: { summary: "7 partitions lack a copy" }
+            exp_annotations: { summary: "7 partitions are under-replicated" }
   - name: apus_commit_lag_seconds rises after 20 minutes
     interval: 1m
     input_series:
@@ -130,7 +130,7 @@ tests:
         alertname: ApusCommitsLag
         exp_alerts:
           - exp_labels: { severity: page, job: apus, instance: "a:7420" }
-            exp_annotations: { summary: "commits of a:7420 wait for more than a second" }
+            exp_annotations: { summary: "commits of a:7420 are taking more than a second" }
   - name: apus_timer_lateness_seconds rises after 20 minutes
     interval: 1m
     input_series:

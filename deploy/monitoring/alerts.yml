@@ -8,25 +8,25 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is not responding"
       - alert: ApusPartitionsWithoutOwner
         expr: max by (job) (apus_partitions_without_owner) > 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} partitions have no owner: their actors cannot be reached"
+          summary: "{{ $value }} partitions have no owner; their actors are unavailable"
       - alert: ApusPartitionsAtRisk
         expr: max by (job) (apus_partitions_at_risk) > 0
         for: 10m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} partitions lack a copy"
+          summary: "{{ $value }} partitions are under-replicated"
       - alert: ApusCommitsLag
         expr: apus_commit_lag_seconds > 1
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "commits of {{ $labels.instance }} wait for more than a second"
+          summary: "commits of {{ $labels.instance }} are taking more than a second"
       - alert: ApusTimersLate
         expr: apus_timer_lateness_seconds > 30
         for: 5m
@@ -38,19 +38,19 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} writes its tables slower than records come; above 512 MiB it refuses requests"
+          summary: "{{ $labels.instance }} has a growing state store backlog; it rejects requests above 512 MiB"
       - alert: ApusActorsUnreadable
         expr: apus_actors_unreadable > 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "the program at {{ $labels.instance }} cannot read the state of {{ $value }} actors"
+          summary: "the program at {{ $labels.instance }} cannot decode the state of {{ $value }} actors"
       - alert: ApusRunsStalled
         expr: apus_runs_stalled > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} runs at {{ $labels.instance }} do not fit their code"
+          summary: "{{ $value }} runs at {{ $labels.instance }} are incompatible with the deployed code"
       - alert: ApusActorsQuarantined
         expr: increase(apus_actors_quarantined_total[10m]) > 0
         labels: { severity: ticket }
@@ -62,7 +62,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "more than half of the attempts of steps at {{ $labels.instance }} fail"
+          summary: "more than half of the step attempts at {{ $labels.instance }} fail"
       - alert: ApusMessagesUndelivered
         expr: increase(apus_messages_undelivered_total[1h]) > 0
         labels: { severity: ticket }
@@ -73,13 +73,13 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "the disk of {{ $labels.instance }} has less than a tenth of its space left"
+          summary: "the disk of {{ $labels.instance }} has less than 10% free space"
       - alert: ApusCertificateEnds
         expr: apus_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "the certificate of {{ $labels.instance }} for {{ $labels.certificate }} ends within two weeks"
+          summary: "the certificate of {{ $labels.instance }} for {{ $labels.certificate }} expires within two weeks"
       - alert: ApusBackupOld
         expr: time() - apus_backup_last_success_timestamp_seconds > 2 * 86400
         for: 10m

@@ -228,7 +228,7 @@ export class Actor {
    * @returns {() => void} ends that
    */
   on(event, handler, { subscribed = () => {}, failed = complaint(this, event) } = {}) {
-    if (!isText(event)) throw new TypeError("the name of an event must be a text")
+    if (!isText(event)) throw new TypeError("the event name must be a string")
     return this.#client.subscribe(this.#address, event, { event: handler, subscribed, failed })
   }
 
@@ -252,20 +252,20 @@ const payloadBytesMax = (1 << 20) - (16 << 10)
 /** @param {string} json */
 function checkPayload(json) {
   if (json.length * 3 <= payloadBytesMax || byteCount(json) <= payloadBytesMax) return
-  throw new ApusError("message", "too_large", `the value is larger than ${payloadBytesMax} bytes`,
+  throw new ApusError("message", "too_large", `the value exceeds the limit of ${payloadBytesMax} bytes`,
     { limit: String(payloadBytesMax) })
 }
 
 /** @param {string} name @param {unknown} value */
 function text(name, value) {
-  if (!isText(value)) throw new TypeError(`the ${name} must be named by a text`)
+  if (!isText(value)) throw new TypeError(`the ${name} name must be a string`)
   return `,"${name}":${JSON.stringify(value)}`
 }
 
 /** @param {string} name @param {unknown} value */
 function number(name, value) {
   const whole = Math.ceil(Number(value))
-  if (!(whole >= 0 && Number.isSafeInteger(whole))) throw new TypeError(`${name} must be a number from 0 on`)
+  if (!(whole >= 0 && Number.isSafeInteger(whole))) throw new TypeError(`${name} must be a number >= 0`)
   return `,"${name}":${whole}`
 }
 

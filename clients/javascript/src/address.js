@@ -19,13 +19,13 @@ export class Address {
   constructor(kind, key) {
     const parts = typeof key === "string" ? [key] : key
     if (typeof kind !== "string" || !/^[A-Za-z0-9_-]{1,64}$/.test(kind)) {
-      throw new TypeError(`${JSON.stringify(kind)} is no kind of actor: 1 to 64 letters, digits, - and _`)
+      throw new TypeError(`${JSON.stringify(kind)} is not a valid kind; use 1 to 64 letters, digits, - or _`)
     }
     if (!Array.isArray(parts) || parts.length < 1 || parts.length > 8 || !parts.every(isText)) {
-      throw new TypeError(`the key of ${kind} must be a text or an array of 1 to 8 texts`)
+      throw new TypeError(`the key of ${kind} must be a string or an array of 1 to 8 strings`)
     }
     if (parts.some(part => byteCount(part) > 128)) {
-      throw new TypeError(`a part of the key of ${kind} has more than 128 bytes`)
+      throw new TypeError(`a part of the key of ${kind} exceeds the limit of 128 bytes`)
     }
     this.kind = kind
     /** @type {readonly string[]} */

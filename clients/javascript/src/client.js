@@ -84,7 +84,7 @@ export class Client {
    */
   on(name, listener) {
     const listeners = this.#listeners[name]
-    if (!listeners) throw new TypeError(`a client has the events status and online, not ${name}`)
+    if (!listeners) throw new TypeError(`unknown client event ${name}; expected status or online`)
     // So that two registrations of one function are two.
     const entry = value => listener(value)
     listeners.add(entry)
@@ -97,8 +97,8 @@ export class Client {
   connect() {
     if (this.#status === "closed") return
     if (!this.#world.WebSocket) {
-      throw clientError("no_websocket", "there is no WebSocket here: Node has one from version 22 on; "
-        + "before, pass a class as the option WebSocket")
+      throw clientError("no_websocket", "WebSocket is not available; use Node.js 22 or later, "
+        + "or pass an implementation in the WebSocket option")
     }
     if (this.#status === "idle") this.#unwatchPage = watchPage(this.#connections)
     this.#connections.connect()
@@ -110,7 +110,7 @@ export class Client {
     this.#unwatchPage()
     this.#cancelOffline()
     this.#connections.close()
-    const error = clientError("closed", "the client was closed; the request may have been performed")
+    const error = clientError("closed", "the client was closed; the request may have been executed")
     this.#dispatcher.refuseAll(error, { endsSubscriptions: true })
   }
 
@@ -122,7 +122,7 @@ export class Client {
    * @returns {Promise<any>} the frame of the reply
    */
   async request(address, operation, { timeoutMs = this.timeoutMs, signal } = {}) {
-    if (!(timeoutMs >= 0)) throw new TypeError("timeoutMs must be a number from 0 on, or Infinity")
+    if (!(timeoutMs >= 0)) throw new TypeError("timeoutMs must be a non-negative number or Infinity")
     this.#begin()
     if (this.#status === "denied") throw this.error
     try {

@@ -47,7 +47,7 @@ export class Dispatcher {
       if (signal?.aborted) throw signal.reason
       const { clock, settings } = this.#world
       if (this.#all.size >= settings.requestsMax) {
-        throw clientError("busy", `${settings.requestsMax} requests and subscriptions are under way already`)
+        throw clientError("busy", `too many requests and subscriptions (limit: ${settings.requestsMax})`)
       }
       const request = new Request(this.#session.takeID(), address, operation, { resolve, reject })
       if (!request.isReading) request.sequence = this.#session.take()
@@ -55,7 +55,7 @@ export class Dispatcher {
       if (timeoutMs < Number.MAX_SAFE_INTEGER) {
         request.deadline = clock.now() + timeoutMs
         request.ties.push(clock.after(timeoutMs, () => this.#giveUp(request, clientError("timed_out",
-          "there was no reply within the time given; the request may have been performed"))))
+          "the request timed out; it may have been executed"))))
       }
       if (signal) {
         const abort = () => this.#giveUp(request, signal.reason)
@@ -191,7 +191,7 @@ export class Dispatcher {
     this.#placeAll(orphans.filter(exchange => {
       if (!exchange.mayEndNode || ++exchange.losses < lossesMax) return true
       this.#fail(exchange, new ApusError("request", "outcome_unknown", `the connection was lost ${lossesMax} `
-        + "times before an answer came; the request may have been performed"))
+        + "times before a response arrived; the request may have been executed"))
       return false
     }))
   }

@@ -27,7 +27,7 @@ export class ApusError extends Error {
   static from(value) {
     const { group, code, message, metadata } = value ?? {}
     return new ApusError(
-      String(group ?? "internal"), String(code ?? "unknown"), String(message ?? "the node gives no reason"),
+      String(group ?? "internal"), String(code ?? "unknown"), String(message ?? "no error message"),
       metadata ?? {})
   }
 

@@ -21,7 +21,7 @@ export function nodeURL(text) {
   const http = url?.protocol.replace(/^ws/, "http")
   if (!url || (http !== "http:" && http !== "https:") || url.search || url.hash || url.username) {
     throw new TypeError(
-      `${JSON.stringify(written)} is no address of a node; needed is https://HOST or http://HOST:PORT`)
+      `${JSON.stringify(written)} is not a valid node URL; expected https://HOST or http://HOST:PORT`)
   }
   const rest = `//${url.host}${url.pathname.replace(/\/+$/, "")}/connect`
   return { http: http + rest, socket: http.replace("http", "ws") + rest }
@@ -34,7 +34,7 @@ export function nodeURL(text) {
 export function nodeURLs(nodes) {
   const own = globalThis.location?.origin
   const list = nodes === undefined ? [own && own !== "null" ? own : "http://127.0.0.1:7420"] : [nodes].flat()
-  if (list.length === 0) throw new TypeError("at least one node is needed: https://HOST or http://HOST:PORT")
+  if (list.length === 0) throw new TypeError("specify at least one node: https://HOST or http://HOST:PORT")
   const unique = new Map(list.map(nodeURL).map(url => [url.socket, url]))
   return [...unique.values()]
 }

@@ -31,7 +31,7 @@ export async function whyRefused(place, { fetch, clock, settings }) {
 
 /** @param {import("./places.js").Place} place @returns {Refusal} */
 const away = ({ url }) => ({
-  error: clientError("unreachable", `nobody answers at ${url.http}`), isFinal: false,
+  error: clientError("unreachable", `cannot connect to ${url.http}`), isFinal: false,
 })
 
 /**
@@ -50,18 +50,18 @@ async function ask(place, get) {
   // Who has let this page in before does not send it away now: that is a gateway whose node is gone.
   if (place.wasReached) return away(place)
   return { isFinal: true, isGuess: true, error: clientError("denied",
-    `${place.url.http} answers, but not to pages of ${globalThis.location?.origin}; `
-    + "the node lets them in if it is started with --allow-origin") }
+    `${place.url.http} does not allow requests from ${globalThis.location?.origin}; `
+    + "start the node with --allow-origin") }
 }
 
 /** @param {string} url @param {number} status @param {any} error what a node says @returns {Refusal} */
 function explain(url, status, error) {
   const isFinal = status === 401 || status === 403
   if (error?.code === "upgrade_required") {
-    return { isFinal, error: clientError("no_websocket", `the node answers at ${url}, but no WebSocket gets `
-      + "through; what stands before it must pass upgrades on") }
+    return { isFinal, error: clientError("no_websocket", `${url} responds to HTTP, but WebSocket `
+      + "connections fail; configure your proxy to forward WebSocket upgrades") }
   }
   if (error) return { isFinal, error: ApusError.from(error) }
-  return { isFinal, error: isFinal ? clientError("denied", `${url} answers ${status}`)
-    : clientError("unreachable", `${url} answers ${status}, which is no node's answer`) }
+  return { isFinal, error: isFinal ? clientError("denied", `${url} returned ${status}`)
+    : clientError("unreachable", `${url} returned ${status} and does not appear to be an Apus node`) }
 }

@@ -27,7 +27,7 @@ export function readMap(document) {
     && Array.isArray(entries)
     && entries.every(row => Array.isArray(row) && row.length >= 4 && row.every(isNumber))
     && entries.every(row => row[0] < partitions)
-  if (!isMap) throw new TypeError("the node has told no map")
+  if (!isMap) throw new TypeError("the node did not return a partition map")
   return document
 }
 

@@ -54,7 +54,7 @@ cluster_up() {
     local node hosts=()
     [[ $(id -u) == 0 ]] || stop "disks and iptables need root"
     [[ $CHAOS_NODES == 3 ]] || stop "docker-compose.yml has three nodes"
-    docker image inspect apus:chaos > /dev/null 2>&1 || stop "there is no image apus:chaos; make image-chaos makes it"
+    docker image inspect apus:chaos > /dev/null 2>&1 || stop "image apus:chaos not found; run make image-chaos"
     for node in $(node_names); do make_disk "$node"; done
     certificate_make
     compose up -d node1 node2 node3 outside-world

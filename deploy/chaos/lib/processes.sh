@@ -83,11 +83,11 @@ cluster_up() {
     local node program
     [[ $(id -u) == 0 ]] || stop "network namespaces and disks need root"
     for program in ip iptables mkfs.ext4 cc; do
-        command -v "$program" > /dev/null || stop "there is no $program"
+        command -v "$program" > /dev/null || stop "$program is not installed"
     done
     for program in announced apus apus-load apus-probe outside-world; do
         [[ -x $APUS_BIN/$program ]] \
-            || stop "there is no $APUS_BIN/$program; swift build -c release --product $program"
+            || stop "$APUS_BIN/$program not found; run swift build -c release --product $program"
     done
     cc -std=c11 -O2 -shared -fPIC -o "$CHAOS_DIR/libchaos.so" "$chaos_folder/faults.c"
     ip netns add "$CHAOS_NAME-switch"

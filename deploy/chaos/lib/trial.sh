@@ -30,7 +30,7 @@ processes | containers)
     # shellcheck disable=SC1090,SC1091 # one of the two files beside this one
     source "$chaos_folder/lib/$CHAOS_IN.sh"
     ;;
-*) usage "CHAOS_IN is containers or processes" ;;
+*) usage "CHAOS_IN must be containers or processes" ;;
 esac
 
 node_names() {
