@@ -26,6 +26,10 @@ public struct HostSettings: Sendable {
     /// Whether one shard and the journal of a node alone poll for each other, which trades processor time for
     /// latency.
     public var polls: Bool = false
+    /// Whether the host installs the process-wide signal handlers that confine a trap to its actor.
+    public var handlesTraps = true
+    /// Whether the host changes the process-wide settings of the memory allocator.
+    public var tunesAllocator = true
     /// How long changes of an observed actor gather after some were told.
     package var observingPause: Duration = .milliseconds(100)
     /// The shards have no threads: whoever made the host calls `ActorHost.step`, on one thread, and what is
