@@ -55,47 +55,53 @@ extension ActorHost {
                 labels: ["kind": kind])
         }
         let gauges: [(String, String, Int)] = [
-            ("timers_pending", "Actors with a pending wake-up timer.", timers),
-            ("runs_stalled", "Runs that have stalled or been quarantined since the node started.", stalled),
-            ("actors_unreadable", "Actors whose stored state this program cannot decode.", unreadable),
+            ("apus_timers_pending", "Actors that have a pending timer.", timers),
             (
-                "backlog_bytes", "Bytes of durable records not yet applied to the state store.",
+                "apus_runs_stalled", "Runs that have stalled or been quarantined since the node started.",
+                stalled
+            ),
+            ("apus_actors_unreadable", "Actors whose stored state this program cannot decode.", unreadable),
+            (
+                "apus_backlog_bytes", "Bytes of durable records not yet applied to the state store.",
                 store.backlogBytes
             ),
         ]
-        figures += gauges.map { NodeFigure("apus_\($0.0)", .gauge, $0.1, Double($0.2)) }
+        figures += gauges.map { NodeFigure($0.0, .gauge, $0.1, Double($0.2)) }
         let completed = total.runsEnded - total.runsFailed - total.runsCancelled
         let ends = [
             ("completed", completed), ("failed", total.runsFailed), ("cancelled", total.runsCancelled),
         ]
         figures += ends.map { status, count in
             NodeFigure(
-                "apus_runs_ended_total", .counter, "Finished runs, by outcome.", Double(count),
+                "apus_runs_ended_total", .counter, "Finished runs, by status.", Double(count),
                 labels: ["status": status])
         }
         let counters: [(String, String, UInt64)] = [
-            ("records", "Log records written for turns, steps and waits.", total.records),
-            ("requests", "Requests to actors, from clients and other nodes.", total.requests),
-            ("step_attempts", "Step attempts started.", total.steps),
-            ("step_failures", "Step attempts that failed.", total.stepFailures),
+            ("apus_records_total", "Log records written for turns, steps and waits.", total.records),
+            ("apus_requests_total", "Requests to actors, from clients and other nodes.", total.requests),
+            ("apus_step_attempts_total", "Step attempts started.", total.steps),
+            ("apus_step_failures_total", "Step attempts that failed.", total.stepFailures),
             (
-                "actors_quarantined",
+                "apus_actors_quarantined_total",
                 "Actors quarantined because their code repeatedly trapped or blocked a thread.",
                 total.quarantines
             ),
-            ("actors_created", "Actors created.", total.creations),
-            ("actor_wakes", "Actors loaded into memory.", total.wakes),
-            ("actor_hibernations", "Actors unloaded from memory.", total.hibernations),
-            ("schedule_firings", "Scheduled actions started.", total.firings),
+            ("apus_actors_created_total", "Actors created.", total.creations),
+            ("apus_actor_wakes_total", "Actors loaded into memory.", total.wakes),
+            ("apus_actor_hibernations_total", "Actors unloaded from memory.", total.hibernations),
+            ("apus_schedule_firings_total", "Scheduled actions started.", total.firings),
             (
-                "replies_repeated", "Duplicate requests that received the stored response.",
+                "apus_replies_repeated_total", "Duplicate requests that received the stored response.",
                 total.repliesRepeated
             ),
-            ("messages_sent", "Messages sent to other actors.", total.messagesSent),
-            ("messages_received", "Messages received from other actors.", total.messagesReceived),
-            ("messages_undelivered", "Messages that could not be delivered.", total.messagesUndelivered),
+            ("apus_messages_sent_total", "Messages sent to other actors.", total.messagesSent),
+            ("apus_messages_received_total", "Messages received from other actors.", total.messagesReceived),
+            (
+                "apus_messages_undelivered_total", "Messages that could not be delivered.",
+                total.messagesUndelivered
+            ),
         ]
-        return figures + counters.map { NodeFigure("apus_\($0.0)_total", .counter, $0.1, Double($0.2)) }
+        return figures + counters.map { NodeFigure($0.0, .counter, $0.1, Double($0.2)) }
     }
 }
 

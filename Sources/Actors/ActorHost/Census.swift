@@ -60,7 +60,8 @@ actor Census {
         }
         return gauges("apus_runs", "Stored runs, by kind and status.", "status", runs)
             + gauges(
-                "apus_oldest_message_age_seconds", "Age of the oldest message waiting in a queue.", "queue",
+                "apus_oldest_message_age_seconds", "Age of the oldest waiting message, by kind and queue.",
+                "queue",
                 ages
             )
     }

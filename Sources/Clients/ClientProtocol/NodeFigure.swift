@@ -32,7 +32,7 @@ public struct NodeFigure: Hashable, Sendable {
     public static func certificateExpiry(_ use: String, _ time: Double) -> NodeFigure {
         NodeFigure(
             "apus_certificate_expiry_timestamp_seconds", .gauge,
-            "Expiry time of a node certificate, as a Unix timestamp.", time,
+            "Expiry time as a Unix timestamp, by certificate (clients or mesh).", time,
             labels: ["certificate": use])
     }
 

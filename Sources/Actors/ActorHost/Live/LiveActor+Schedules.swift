@@ -12,7 +12,7 @@ import WorkflowCore
 /// Actions that come by themselves (A50).
 extension LiveActor {
     /// A schedule's input may be as long as a message.
-    private static let scheduleBytesMax = 64 << 10
+    static let scheduleBytesMax = 64 << 10
 
     // MARK: What turns say
 

@@ -16,7 +16,8 @@ struct ActorSelection: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Select all actors whose run has this status, such as failed. Repeat for several statuses."))
+            "Select all actors whose run has this status, such as failed. Repeat for several statuses."),
+        completion: .list(ActorFilter.statusNames))
     var status: [String] = []
 
     @Option(

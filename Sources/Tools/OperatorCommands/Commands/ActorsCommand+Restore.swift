@@ -18,7 +18,8 @@ extension ActorsCommand {
         @OptionGroup var time: BackupTime
 
         @Option(
-            help: ArgumentHelp("The backup folder, as created by `apus backup create`.", valueName: "folder"))
+            help: ArgumentHelp("The backup folder, as created by `apus backup create`.", valueName: "folder"),
+            completion: .directory)
         var from: String
 
         @Flag(help: "Revert the last restore of this actor.")

@@ -25,7 +25,8 @@ struct ActorsCommand: AsyncParsableCommand {
         var kind: String?
 
         @Option(
-            help: ArgumentHelp("Include only actors whose run has this status. Repeat for several statuses."))
+            help: ArgumentHelp("Include only actors whose run has this status. Repeat for several statuses."),
+            completion: .list(ActorFilter.statusNames))
         var status: [String] = []
 
         @Option(help: "The maximum number of actors to list, from 1 to 1000.")

@@ -20,7 +20,8 @@ struct BackupCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         @Option(
-            help: ArgumentHelp("The backup folder. It is created if it does not exist.", valueName: "folder"))
+            help: ArgumentHelp("The backup folder. It is created if it does not exist.", valueName: "folder"),
+            completion: .directory)
         var to: String
 
         @Option(help: ArgumentHelp("The maximum read rate, in MiB per second.", valueName: "mib"))
@@ -78,7 +79,7 @@ struct BackupCommand: AsyncParsableCommand {
     struct List: ParsableCommand {
         static let configuration = CommandConfiguration(abstract: "List the backups in a folder.")
 
-        @Argument(help: "The backup folder.") var folder: String
+        @Argument(help: "The backup folder.", completion: .directory) var folder: String
 
         func run() throws {
             try Self.perform {
@@ -103,7 +104,7 @@ struct BackupCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Verify that a backup is complete and not corrupt.")
 
-        @Argument(help: "The backup folder.") var folder: String
+        @Argument(help: "The backup folder.", completion: .directory) var folder: String
         @OptionGroup var time: BackupTime
 
         func run() throws {
@@ -126,12 +127,13 @@ struct BackupCommand: AsyncParsableCommand {
                 receive their replicas from the first node.
                 """)
 
-        @Argument(help: "The backup folder.") var folder: String
+        @Argument(help: "The backup folder.", completion: .directory) var folder: String
         @OptionGroup var time: BackupTime
 
         @Option(
-            help: ArgumentHelp("The data directory. It is created if it does not exist.", valueName: "folder")
-        )
+            help: ArgumentHelp(
+                "The data directory. It is created if it does not exist.", valueName: "folder"),
+            completion: .directory)
         var data: String
 
         func run() throws {

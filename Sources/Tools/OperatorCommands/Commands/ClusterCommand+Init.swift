@@ -109,7 +109,7 @@ extension ClusterCommand {
         @Option(
             help: ArgumentHelp(
                 "A file that contains the token from `apus cluster token`, or - for standard input.",
-                valueName: "file"))
+                valueName: "file"), completion: .file())
         var tokenFile: String
 
         func run() async throws {

@@ -26,7 +26,7 @@ extension ClusterCommand {
         @Option(help: "The token's lifetime in hours, up to 720.")
         var hours = 24
 
-        @Option(help: "Write the token to this file instead of standard output.")
+        @Option(help: "Write the token to this file instead of standard output.", completion: .file())
         var file: String?
 
         func validate() throws {

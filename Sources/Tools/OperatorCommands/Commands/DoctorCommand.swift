@@ -8,7 +8,7 @@ struct DoctorCommand: ParsableCommand {
         abstract: "Check the data directory of a stopped node and suggest what to do.",
         discussion: "The command reads all data once and changes nothing.")
 
-    @Argument(help: "The data directory.") var directory: String
+    @Argument(help: "The data directory.", completion: .directory) var directory: String
 
     func run() throws {
         try Self.perform {

@@ -36,7 +36,7 @@ struct CommonOptions: ParsableArguments {
             """
             The file that contains your access token. Environment: APUS_ACCESS_TOKEN_FILE, or \
             APUS_ACCESS_TOKEN for the token itself.
-            """, valueName: "file"))
+            """, valueName: "file"), completion: .file())
     var accessTokenFile: String?
 
     @Flag(help: "Print JSON instead of text.")

@@ -16,7 +16,7 @@ extension RunsCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup var runs: OpenRuns
 
-        @Argument(help: "The file to write.")
+        @Argument(help: "The file to write.", completion: .file())
         var file: String
 
         func run() async throws {
@@ -40,7 +40,8 @@ extension RunsCommand {
 
         @Option(
             help: ArgumentHelp(
-                "The path of the new program, such as .build/release/Shop.", valueName: "program"))
+                "The path of the new program, such as .build/release/Shop.", valueName: "program"),
+            completion: .file())
         var with: String
 
         func run() async throws {
@@ -78,7 +79,8 @@ struct OpenRuns: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Include only runs with this status, such as sleeping. Repeat for several statuses."))
+            "Include only runs with this status, such as sleeping. Repeat for several statuses."),
+        completion: .list(ActorFilter.statusNames))
     var status: [String] = []
 
     static let open = ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]

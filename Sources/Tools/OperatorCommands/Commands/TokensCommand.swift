@@ -28,7 +28,7 @@ struct TokensCommand: AsyncParsableCommand {
                 The token's scopes: read, call, operate or cluster. Separate several with commas, or \
                 repeat the option.
                 """,
-                valueName: "scopes"))
+                valueName: "scopes"), completion: .list(["read", "call", "operate", "cluster"]))
         var may: [String]
 
         @Option(help: "A name that identifies the token in lists and in the audit log.")
