@@ -140,7 +140,8 @@ public final class ActorHost: ActorService {
     ) -> RequestToken {
         let (shard, partition) = shard(of: request.target)
         let number = nextToken.add(1, ordering: .relaxed).oldValue
-        let token = RequestToken(rawValue: number * UInt64(shards.count) + UInt64(shard.index))
+        // The token encodes the partition, so that `abandon` searches only that partition's requests.
+        let token = RequestToken(rawValue: number * UInt64(ring.partitionCount) + UInt64(partition.rawValue))
         let deadline = request.timeLeftMillis.map {
             ShardRequest.deadline(in: $0, from: shard.clock.reading().monotonic)
         }
@@ -159,8 +160,9 @@ public final class ActorHost: ActorService {
     }
 
     public func abandon(_ token: RequestToken) {
-        let shard = shards[Int(token.rawValue % UInt64(shards.count))]
-        shard.executor.post { shard.abandon(token) }
+        let partition = PartitionID(Int(token.rawValue % UInt64(ring.partitionCount)))
+        let shard = shard(of: partition)
+        shard.executor.post { shard.abandon(token, in: partition) }
     }
 
     public func subscribe(
@@ -306,19 +308,22 @@ extension Shard {
         }
     }
 
-    func abandon(_ token: RequestToken) {
-        for (address, waiting) in runWaiters where waiting.contains(where: { $0.token == token }) {
-            let others = waiting.filter { $0.token != token }
-            runWaiters[address] = others.isEmpty ? nil : others
-            for request in waiting where request.token == token { request.abandon() }
+    func abandon(_ token: RequestToken, in partition: PartitionID) {
+        guard let log = partitions[partition] else { return }
+        log.arrivals.removeAll { arrival in
+            guard case .request(let request) = arrival, request.token == token else { return false }
+            request.abandon()
+            return true
         }
-        for actor in live.values where !actor.waiters.isEmpty || actor.phase == .departing {
+        guard let request = log.open.all.first(where: { $0.token == token }) else { return }
+        let address = request.request.target
+        if let index = runWaiters[address]?.firstIndex(where: { $0 === request }) {
+            runWaiters[address]?.remove(at: index)
+            if runWaiters[address]?.isEmpty == true { runWaiters[address] = nil }
+            request.abandon()
+        }
+        if let actor = live[address], !actor.waiters.isEmpty || actor.phase == .departing {
             actor.abandon(token)
-        }
-        for log in partitions.values {
-            log.arrivals.removeAll { arrival in
-                if case .request(let request) = arrival { request.token == token } else { false }
-            }
         }
     }
 }

@@ -41,7 +41,7 @@ final class Shard: @unchecked Sendable {
     let logger: Logger
 
     var partitions: [PartitionID: OwnedPartition] = [:]
-    var live: [ActorAddress: LiveActor] = [:]
+    var live = LiveActors()
     var subscribers: [ActorAddress: [Subscriber]] = [:]
     /// Subscriptions that wait until what is retained is committed.
     var subscribing: Set<SubscriptionID> = []
@@ -394,9 +394,13 @@ final class Shard: @unchecked Sendable {
         if live.count > settings.liveActorsMax { executor.post { [self] in evictSome(besides: actor) } }
     }
 
-    /// Lets idle actors go early when memory holds too many.
+    /// Hibernates up to two idle actors for each one admitted above the limit, out of at most 64 candidates.
     private func evictSome(besides newcomer: LiveActor) {
-        for actor in live.values.prefix(64) where actor !== newcomer { actor.hibernateIfPossible() }
+        var evicted = 0
+        for _ in 0..<min(64, live.count) where evicted < 2 && live.count > settings.liveActorsMax {
+            guard let actor = live.nextEvictionCandidate(), actor !== newcomer else { continue }
+            if actor.hibernateIfPossible() { evicted += 1 }
+        }
     }
 
     /// Takes an actor out of memory as soon as the tables have all of it.
