@@ -1,4 +1,5 @@
 import ClientProtocol
+import ControlCore
 import Identifiers
 import MeshTransport
 import PlacementCore
@@ -33,11 +34,7 @@ extension ClusterService {
             let epochs = try ownership()
             var pages: [ActorPage] = []
             for node in Set(epochs.map(\.owner)).sorted() {
-                let document =
-                    node == me
-                    ? try await local.list(kind: kind, after: after, limit: limit)
-                    : try await list(at: node, kind: kind, after: after, limit: limit)
-                pages.append(try ActorPage(document))
+                pages.append(try ActorPage(await list(at: node, kind: kind, after: after, limit: limit)))
             }
             if try ownership() == epochs { return ActorPage(merging: pages, limit: limit).document }
         }
@@ -59,19 +56,33 @@ extension ClusterService {
         return all
     }
 
+    /// One owner's page. An owner that cannot reach its replicas never responds, so the wait has a limit.
     private func list(
         at node: NodeID, kind: String?, after: ActorAddress?, limit: Int
     ) async throws(ActorError) -> Payload {
-        let outcome = await withCheckedContinuation { continuation in
-            loop.post { [exchange] in
-                exchange.assumeIsolated { exchange in
-                    _ = exchange.call(.list(kind: kind, after: after, limit: limit), at: node) {
-                        continuation.resume(returning: $0)
-                    }
-                }
+        let (outcomes, report) = AsyncStream<CallOutcome>.makeStream()
+        let timer = Task { [limits] in
+            try await Task.sleep(for: limits.patience)
+            report.finish()
+        }
+        defer { timer.cancel() }
+        var id: UInt64?
+        if node == me {
+            Task { [local] in
+                do throws(ActorError) {
+                    let page = try await local.list(kind: kind, after: after, limit: limit)
+                    report.yield(.answered(.success(.document(page))))
+                } catch { report.yield(.answered(.failure(error))) }
+            }
+        } else {
+            id = await exchange.call(.list(kind: kind, after: after, limit: limit), at: node) {
+                report.yield($0)
             }
         }
-        guard case .answered(let result) = outcome else { throw .unserved }
+        var iterator = outcomes.makeAsyncIterator()
+        let outcome = await iterator.next(isolation: #isolation)
+        if outcome == nil, let id { await exchange.abandon(id) }
+        guard case .answered(let result)? = outcome else { throw .unserved }
         guard case .document(let document) = try result.get() else { throw .internalError }
         return document
     }

@@ -8,12 +8,11 @@ import Synchronization
 
 /// Takes every request to whoever owns the actor: to the host of this node, or over one hop to another one.
 ///
-/// What was refused because the actor lives elsewhere was not performed, and goes on to the next owner as
-/// long as the client waits. What may have been performed is repeated only if it is recognised (A13).
+/// `CallRouter` makes the decisions; this class provides the locks, the clock and the I/O.
 public final class ClusterService: ActorService {
     /// Bounds of what waits here.
     public struct Limits: Sendable {
-        /// How long an owner is looked for, if the client does not say how long it waits.
+        /// How long a request waits for a partition that has no owner, or whose owner does not respond.
         public var patience: Duration = .seconds(10)
         /// Requests that wait for an owner.
         public var waitingMax = 16_384
@@ -31,12 +30,13 @@ public final class ClusterService: ActorService {
     let maps: MapBoard
     let loop: EventLoop
     let exchange: PeerExchange
-    private let limits: Limits
+    let limits: Limits
     private let logger: Logger
     private let nextNumber = Atomic<UInt64>(1)
-    /// Requests that are not answered, by number, in several parts so that threads rarely meet.
-    private let tables: [CallTable]
-    private let waiting = Mutex<[RoutedCall]>([])
+    /// Each routes the requests of some partitions, so that threads rarely contend for a lock.
+    private let routers: [LockedRouter]
+    /// Requests that wait for an owner, in all routers.
+    private let waitingCount = Atomic<Int>(0)
     let subscriptions = Mutex<[SubscriptionID: RoutedSubscription]>([:])
     /// Those that are attached nowhere.
     let detached = Mutex<[RoutedSubscription]>([])
@@ -54,7 +54,7 @@ public final class ClusterService: ActorService {
         loop = exchange.loop
         self.limits = limits
         self.logger = logger
-        tables = (0..<Self.stripes).map { _ in CallTable() }
+        routers = (0..<Self.stripes).map { _ in LockedRouter(me: me, limits) }
     }
 
     public var kinds: [String] { host.kinds }
@@ -88,10 +88,14 @@ public final class ClusterService: ActorService {
             // Names no request of this service.
             return RequestToken(rawValue: .max)
         }
-        let call = RoutedCall(number: takeNumber(), request, patience: limits.patience, reply: reply)
-        table(call.number).calls.withLock { $0[call.number] = call }
-        route(call)
-        return RequestToken(rawValue: call.number)
+        let partition = ring.partition(of: request.target)
+        let (stripe, owner) = (Int(partition.rawValue) % Self.stripes, maps.owner(of: partition))
+        var id: UInt64 = 0
+        decide(stripe) { router, effects in
+            id = router.begin(
+                request, in: partition, ownedBy: owner, for: reply, now: EventLoop.now, &effects)
+        }
+        return RequestToken(rawValue: id * UInt64(Self.stripes) + UInt64(stripe))
     }
 
     /// A client that keeps the map and has sent the request here for the owner is told of a newer one, and
@@ -105,108 +109,72 @@ public final class ClusterService: ActorService {
     }
 
     public func abandon(_ token: RequestToken) {
-        let call = table(token.rawValue).calls.withLock { $0.removeValue(forKey: token.rawValue) }
-        guard let call else { return }
-        let place = call.state.withLock { state in
-            state.reply = nil
-            return state.place
-        }
-        switch place {
-        case .nowhere: break
-        case .host(let token): host.abandon(token)
-        case .peer(_, let id): loop.post { [exchange] in exchange.assumeIsolated { $0.abandon(id) } }
-        }
+        let (id, stripe) = token.rawValue.quotientAndRemainder(dividingBy: UInt64(Self.stripes))
+        decide(Int(stripe)) { $0.abandon(id, &$1) }
     }
 
-    private func table(_ number: UInt64) -> CallTable { tables[Int(number % UInt64(Self.stripes))] }
-
-    private func finish(_ call: RoutedCall, _ result: Result<ActorReply, ActorError>) {
-        table(call.number).calls.withLock { _ = $0.removeValue(forKey: call.number) }
-        call.finish(result)
+    /// Retries the waiting requests and subscriptions after a change or a tick. On the loop.
+    func retry() {
+        let now = EventLoop.now
+        for stripe in routers.indices { decide(stripe) { $0.retry(now: now, owner: maps.owner(of:), &$1) } }
+        retrySubscriptions()
     }
 
-    private func route(_ call: RoutedCall) {
-        guard !call.isOver else { return }
-        switch owner(of: call.request.target) {
-        case .nobody: wait(call)
-        case .here:
-            let token = host.submit(call.rest) { [self] result in answered(call, result) }
-            // The answer may be there already; then this place is not looked at any more.
-            call.move(to: .host(token))
-            if call.isOver { host.abandon(token) }
-        case .node(let node): loop.post { [self] in send(call, to: node) }
+    /// Fails the requests that wait for an owner, now and in the future.
+    func stop() {
+        isStopped.store(true, ordering: .relaxed)
+        for stripe in routers.indices { decide(stripe) { $0.stop(now: EventLoop.now, &$1) } }
+    }
+
+    // MARK: Driving the routers
+
+    /// Passes an event to a router, then performs its effects outside the lock.
+    private func decide(_ stripe: Int, _ event: (inout Router, inout [Router.Effect]) -> Void) {
+        let effects = routers[stripe].router.withLock { router in
+            var effects: [Router.Effect] = []
+            let before = router.waitingCount
+            router.waitingElsewhere = waitingCount.load(ordering: .relaxed) - before
+            event(&router, &effects)
+            if router.waitingCount != before {
+                waitingCount.add(router.waitingCount - before, ordering: .relaxed)
+            }
+            return effects
+        }
+        for effect in effects {
+            switch effect {
+            case .reply(let reply, let result): reply(result)
+            case .submit(let attempt, let request):
+                let token = host.submit(request) { [self] in ended(attempt, .answered($0), stripe) }
+                decide(stripe) { $0.started(attempt, as: .host(token), &$1) }
+            case .forward(let attempt, let request, let node):
+                loop.post { [self] in forward(attempt, request, to: node, stripe) }
+            case .abandon(.host(let token)): host.abandon(token)
+            case .abandon(.peer(let id)):
+                loop.post { [exchange] in exchange.assumeIsolated { $0.abandon(id) } }
+            }
         }
     }
 
     /// On the loop.
-    private func send(_ call: RoutedCall, to node: NodeID) {
-        guard !call.isOver, !isStopped.load(ordering: .relaxed) else { return surrenderIfStopped(call) }
-        exchange.assumeIsolated { exchange in
-            let id = exchange.call(.request(call.rest), at: node) { [self] outcome in
-                call.move(to: .nowhere)
-                switch outcome {
-                case .answered(let result): answered(call, result)
-                case .notSent: wait(call)
-                case .lost: answered(call, .failure(.moved))
-                }
-            }
-            guard let id else { return }
-            call.move(to: .peer(node, id))
-            if call.isOver { exchange.abandon(id) }
+    private func forward(_ attempt: CallAttempt, _ request: ActorRequest, to node: NodeID, _ stripe: Int) {
+        guard !isStopped.load(ordering: .relaxed) else { return ended(attempt, .notSent, stripe) }
+        let id = exchange.assumeIsolated { exchange in
+            exchange.call(.request(request), at: node) { [self] in ended(attempt, $0, stripe) }
         }
+        if let id { decide(stripe) { $0.started(attempt, as: .peer(id), &$1) } }
     }
 
-    private func answered(_ call: RoutedCall, _ result: Result<ActorReply, ActorError>) {
-        guard case .failure(let error) = result else { return finish(call, result) }
-        if error.isElsewhere { return wait(call) }
-        if error.isMoved, call.isRepeatable(after: error) {
-            call.searchAgain(error)
-            return wait(call)
-        }
-        finish(call, result)
-    }
-
-    // MARK: Waiting for an owner
-
-    private func wait(_ call: RoutedCall) {
-        guard !call.isOver else { return }
-        call.move(to: .nowhere)
-        guard call.isPatient, !isStopped.load(ordering: .relaxed) else {
-            return finish(call, .failure(call.surrender))
-        }
-        let isFull = waiting.withLock { waiting in
-            guard waiting.count < limits.waitingMax else { return true }
-            waiting.append(call)
-            return false
-        }
-        if isFull { finish(call, .failure(call.state.withLock { $0.isAmbiguous } ? .moved : .overloaded)) }
-    }
-
-    private func surrenderIfStopped(_ call: RoutedCall) {
-        if isStopped.load(ordering: .relaxed) { finish(call, .failure(call.surrender)) }
-    }
-
-    /// Something has changed, or some time has passed: everybody who waits tries again. On the loop.
-    func retry() {
-        let ready = waiting.withLock { waiting in
-            defer { waiting = [] }
-            return waiting
-        }
-        for call in ready {
-            if call.isPatient { route(call) } else { finish(call, .failure(call.surrender)) }
-        }
-        retrySubscriptions()
-    }
-
-    /// Answers everything that waits, and lets nothing wait any more.
-    func stop() {
-        isStopped.store(true, ordering: .relaxed)
-        for call in waiting.withLock({ $0 }) { finish(call, .failure(call.surrender)) }
-        waiting.withLock { $0 = [] }
+    private func ended(_ attempt: CallAttempt, _ outcome: CallOutcome, _ stripe: Int) {
+        decide(stripe) { $0.ended(attempt, outcome, now: EventLoop.now, &$1) }
     }
 }
 
-/// The requests of one stripe.
-private final class CallTable: Sendable {
-    let calls = Mutex<[UInt64: RoutedCall]>([:])
+private typealias Router = CallRouter<@Sendable (Result<ActorReply, ActorError>) -> Void>
+
+private final class LockedRouter: Sendable {
+    let router: Mutex<Router>
+
+    init(me: NodeID, _ limits: ClusterService.Limits) {
+        router = Mutex(Router(me: me, timeout: limits.patience, waitingMax: limits.waitingMax))
+    }
 }

@@ -107,6 +107,8 @@ actor MeshCarrier: PartitionCarrier {
 
     /// Messages that wait for a partition go to its new owner without delay.
     func follow(_ map: ClusterMap) {
+        // A silent node keeps its connection for seconds, and each of its batches blocks a stream.
+        for node in map.nodes where !node.isUp && counts[node.id, default: 0] > 0 { disconnected(node.id) }
         let now = map.partitions.map { $0.owner?.node }
         for (number, owner) in now.enumerated() where owner != nil && owner != me {
             if owners.count <= number || owners[number] != owner {

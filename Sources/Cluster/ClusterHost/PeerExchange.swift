@@ -1,4 +1,6 @@
+import ByteCoding
 import ClientProtocol
+import ControlCore
 import Identifiers
 import Logging
 import MeshProtocol
@@ -8,27 +10,6 @@ import PlacementCore
 /// Carries requests to the nodes that own their actors, and performs those of others: one hop, never two.
 /// Lives on the event loop of the mesh.
 actor PeerExchange {
-    /// What became of a call.
-    enum Outcome: Sendable {
-        case answered(Result<ActorReply, ActorError>)
-        /// The node did not get it, now or ever.
-        case notSent
-        /// The connection ended: nobody knows.
-        case lost
-    }
-
-    struct Limits: Sendable {
-        /// Calls under way to one node.
-        var callsMax = 16_384
-        /// Calls and subscriptions of one node that are served here.
-        var servedMax = 32_768
-    }
-
-    private struct Pending {
-        var node: NodeID
-        var then: @Sendable (Outcome) -> Void
-    }
-
     private struct Watching {
         var node: NodeID
         var event: String
@@ -40,7 +21,6 @@ actor PeerExchange {
 
     /// What is done here for one other node.
     private struct Served {
-        var calls: [UInt64: RequestToken] = [:]
         var subscriptions: [UInt64: SubscriptionID] = [:]
         /// Answers that the mesh did not take; there are never more than calls and subscriptions.
         var unsent: [PeerAnswer] = []
@@ -50,25 +30,17 @@ actor PeerExchange {
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
     private let transport: MeshTransport
     private let host: any ActorService
-    private let limits: Limits
     private let logger: Logger
-    private var pending: [UInt64: Pending] = [:]
+    private var ledger: PeerLedger<@Sendable (CallOutcome) -> Void>
     private var watching: [UInt64: Watching] = [:]
-    private var counts: [NodeID: Int] = [:]
     private var served: [NodeID: Served] = [:]
-    private var nextID: UInt64
 
-    init(
-        _ transport: MeshTransport, host: any ActorService, seed: UInt64,
-        limits: Limits = Limits(), logger: Logger
-    ) {
+    init(_ transport: MeshTransport, host: any ActorService, seed: UInt64, logger: Logger) {
         self.transport = transport
         loop = transport.loop
         self.host = host
-        self.limits = limits
         self.logger = logger
-        // An answer to an earlier process of this node must not be taken for one to this.
-        nextID = seed << 24
+        ledger = PeerLedger(seed: seed)
     }
 
     // MARK: Asking
@@ -76,13 +48,13 @@ actor PeerExchange {
     /// - Parameter then: called once, on the loop.
     /// - Returns: the id for `abandon`; nil if it was not sent.
     func call(
-        _ body: PeerCall.Body, at node: NodeID, then: @escaping @Sendable (Outcome) -> Void
+        _ body: PeerCall.Body, at node: NodeID, then: @escaping @Sendable (CallOutcome) -> Void
     ) -> UInt64? {
-        guard counts[node, default: 0] < limits.callsMax else {
+        guard ledger.maySend(to: node) else {
             then(.answered(.failure(.overloaded)))
             return nil
         }
-        let id = takeID()
+        let id = ledger.takeID()
         switch send(PeerCall(id: id, body: body), to: node) {
         case .queued: break
         case .invalid(let reason):
@@ -93,15 +65,14 @@ actor PeerExchange {
             then(.notSent)
             return nil
         }
-        pending[id] = Pending(node: node, then: then)
-        counts[node, default: 0] += 1
+        ledger.sent(id, to: node, for: then)
         return id
     }
 
     /// Nobody waits for the answer any more.
     func abandon(_ id: UInt64) {
-        guard let call = take(id) else { return }
-        send(PeerCall(id: id, body: .abandon), to: call.node)
+        guard let node = ledger.abandon(id) else { return }
+        send(PeerCall(id: id, body: .abandon), to: node)
     }
 
     /// - Parameters:
@@ -112,7 +83,7 @@ actor PeerExchange {
         to event: String, of actor: ActorAddress, start: EventStart?, at node: NodeID,
         deliver: @escaping @Sendable (EventDelivery) -> Void
     ) -> UInt64? {
-        let id = takeID()
+        let id = ledger.takeID()
         let call = PeerCall(id: id, body: .subscribe(event: event, of: actor, start: start))
         guard send(call, to: node) == .queued else { return nil }
         watching[id] = Watching(node: node, event: event, actor: actor, deliver: deliver)
@@ -122,17 +93,6 @@ actor PeerExchange {
     func unsubscribe(_ id: UInt64) {
         guard let watch = watching.removeValue(forKey: id) else { return }
         send(PeerCall(id: id, body: .unsubscribe), to: watch.node)
-    }
-
-    private func takeID() -> UInt64 {
-        nextID += 1
-        return nextID
-    }
-
-    private func take(_ id: UInt64) -> Pending? {
-        guard let call = pending.removeValue(forKey: id) else { return nil }
-        counts[call.node, default: 1] -= 1
-        return call
     }
 
     @discardableResult
@@ -152,15 +112,29 @@ actor PeerExchange {
             }
         } catch {
             logger.error("cannot decode a message from node \(node.rawValue): \(error)")
+            failUndecodable(frame, from: node)
+        }
+    }
+
+    /// Fails the call that a frame belongs to, which would otherwise wait forever. Every version of a call
+    /// and of a response starts with a version byte and the ID.
+    private func failUndecodable(_ frame: Frame, from node: NodeID) {
+        var reader = ByteReader(frame.payload)
+        guard (try? reader.byte()) != nil, let id = try? reader.varint() else { return }
+        let error = ActorError(
+            "internal_error", "a node cannot decode a forwarded request or its response; see the nodes' logs",
+            group: "internal")
+        if frame.kind == ClusterFrames.answer {
+            ledger.answered(id, by: node)?(.answered(.failure(error)))
+        } else {
+            answer(id, .failure(error), to: node)
         }
     }
 
     private func answered(_ answer: PeerAnswer, by node: NodeID) {
         switch answer.body {
-        case .reply, .failure:
-            guard pending[answer.id]?.node == node, let call = take(answer.id) else { return }
-            if case .reply(let reply) = answer.body { call.then(.answered(.success(reply))) }
-            if case .failure(let error) = answer.body { call.then(.answered(.failure(error))) }
+        case .reply(let reply): ledger.answered(answer.id, by: node)?(.answered(.success(reply)))
+        case .failure(let error): ledger.answered(answer.id, by: node)?(.answered(.failure(error)))
         case .event(let payload, let position, let isPartial):
             guard let watch = watching[answer.id], watch.node == node else {
                 // The word that nobody listens any more was lost, for want of room in the queue.
@@ -180,27 +154,36 @@ actor PeerExchange {
 
     /// The connection for calls to a node is gone, with everything on the way in both directions.
     func disconnected(_ node: NodeID) {
-        for (id, call) in pending.sorted(by: { $0.key < $1.key }) where call.node == node {
-            take(id)?.then(.lost)
-        }
-        for (id, watch) in watching.sorted(by: { $0.key < $1.key }) where watch.node == node {
+        lose(node)
+        served[node] = nil
+    }
+
+    /// Ends the calls to and from every node that is not up. A machine without power closes no connection,
+    /// so its calls would wait until the connection times out.
+    func follow(_ map: ClusterMap) {
+        for node in map.nodes where !node.isUp { lose(node.id) }
+    }
+
+    /// The node may still be connected, for example while it joins, so it is told which of its calls ended.
+    private func lose(_ node: NodeID) {
+        let loss = ledger.lose(node)
+        for then in loss.outgoing { then(.lost) }
+        for (id, watch) in watching.filter({ $0.value.node == node }).sorted(by: { $0.key < $1.key }) {
             watching[id] = nil
             watch.end(.moved)
         }
-        guard let ended = served.removeValue(forKey: node) else { return }
-        for token in ended.calls.values { host.abandon(token) }
-        for subscription in ended.subscriptions.values { host.unsubscribe(subscription) }
-    }
-
-    /// Who was declared down answers nothing that counts any more. A machine without power closes no
-    /// connection, and its silence would be waited for.
-    func follow(_ map: ClusterMap) {
-        for node in map.nodes where !node.isUp { disconnected(node.id) }
+        for (id, token) in loss.incoming {
+            host.abandon(token)
+            answer(id, .failure(.moved), to: node)
+        }
+        for (id, subscription) in served[node]?.subscriptions ?? [:] {
+            end(id, subscription, .moved, for: node)
+        }
     }
 
     /// Everything that is under way is lost; nothing is begun any more.
     func stop() {
-        let nodes = Set(pending.values.map(\.node) + watching.values.map(\.node) + served.keys)
+        let nodes = ledger.nodes.union(watching.values.map(\.node)).union(served.keys)
         for node in nodes.sorted() { disconnected(node) }
     }
 
@@ -215,9 +198,9 @@ actor PeerExchange {
             let token = host.submit(request) { [weak self, loop] result in
                 loop.post { [weak self] in self?.assumeIsolated { $0.performed(id, result, for: node) } }
             }
-            served[node, default: Served()].calls[id] = token
+            ledger.serve(id, for: node, as: token)
         case .abandon:
-            guard let token = served[node]?.calls.removeValue(forKey: id) else { return }
+            guard let token = ledger.endServing(id, for: node) else { return }
             host.abandon(token)
         case .list(let kind, let after, let limit):
             guard hasRoom(for: node) else { return answer(id, .failure(.overloaded), to: node) }
@@ -231,12 +214,11 @@ actor PeerExchange {
     }
 
     private func hasRoom(for node: NodeID) -> Bool {
-        guard let served = served[node] else { return true }
-        return served.calls.count + served.subscriptions.count < limits.servedMax
+        ledger.mayServe(node, subscriptions: served[node]?.subscriptions.count ?? 0)
     }
 
     private func performed(_ id: UInt64, _ result: Result<ActorReply, ActorError>, for node: NodeID) {
-        guard served[node]?.calls.removeValue(forKey: id) != nil else { return }
+        guard ledger.endServing(id, for: node) != nil else { return }
         switch result {
         case .success(let reply): answer(id, .reply(reply), to: node)
         case .failure(let error): answer(id, .failure(error), to: node)
@@ -245,7 +227,7 @@ actor PeerExchange {
 
     private func list(_ id: UInt64, kind: String?, after: ActorAddress?, limit: Int, for node: NodeID) {
         // Nothing can be given up here; the number only holds a place.
-        served[node, default: Served()].calls[id] = RequestToken(rawValue: .max)
+        ledger.serve(id, for: node, as: RequestToken(rawValue: .max))
         Task { [weak self, host] in
             let result: Result<ActorReply, ActorError>
             do throws(ActorError) {

@@ -1,5 +1,6 @@
 import ClientProtocol
 import ClusterMembership
+import ControlCore
 import Identifiers
 import MeshProtocol
 import MeshTransport
