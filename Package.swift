@@ -202,7 +202,7 @@ let package = Package(
             "ClusterMembership", in: "Cluster",
             [
                 "MeshTransport", "MeshProtocol", "PlacementCore", "ConsensusCore", "ConsensusStore",
-                "PartitionStore", "DurableFiles", "ClientProtocol", "MembershipCore",
+                "PartitionStore", "DurableFiles", "ClientProtocol", "MembershipCore", "AccessCore",
             ]),
         host(
             "ClusterHost", in: "Cluster",
@@ -247,7 +247,7 @@ let package = Package(
             "OperatorCommands", in: "Tools",
             [
                 "ApusClient", "HTTPCalls", "ClientProtocol", "SQLValues", "SQLiteDriver", "PartitionStore",
-                "DurableFiles", "WorkflowCore", arguments,
+                "DurableFiles", "WorkflowCore", "AccessCore", arguments,
             ] + nio),
         program(
             "LoadVerifier", in: "Tools",
@@ -357,7 +357,7 @@ let package = Package(
         tests(of: "ConsensusCore", in: "Cluster"),
         tests(of: "ConsensusStore", in: "Cluster", ["ConsensusCore", "FaultyDisk", "SQLiteDriver"]),
         tests(of: "PlacementCore", in: "Cluster", ["AccessCore"]),
-        tests(of: "ControlCore", in: "Cluster", ["ConsensusCore", "PlacementCore"]),
+        tests(of: "ControlCore", in: "Cluster", ["ConsensusCore", "PlacementCore", "ClientProtocol"]),
         tests(of: "ReplicationCore", in: "Cluster"),
         tests(of: "ReplicationRounds", in: "Cluster", ["ReplicationCore", "PlacementCore"]),
         tests(of: "MeshProtocol", in: "Cluster"),
@@ -409,8 +409,8 @@ let package = Package(
             "BackupTests", in: "Tools",
             [
                 "NodeAssembly", "Apus", "ApusClient", "ClientProtocol", "OperatorCommands", "ActorHost",
-                "PartitionStore",
-                "SQLiteDriver", logging,
+                "PartitionStore", "AccessCore", "ClientGateway", "ClusterMembership", "ConsensusCore",
+                "ConsensusStore", "PlacementCore", "SQLiteDriver", logging, arguments,
             ]),
         tests("OutsideWorldTests", in: "Tools", ["OutsideWorldServer"]),
         // Runs the programs themselves, so they are built with it.
