@@ -18,6 +18,8 @@ package protocol ActorInstance: AnyObject, Sendable {
     func destroy(now: Timestamp) throws -> TurnEffects
     /// The turn that tells of a failure for good.
     func fail(_ failure: RunFailure, now: Timestamp) throws -> TurnEffects
+    /// The turn that reports the cancellation of the run.
+    func cancel(_ cancellation: RunCancellation, now: Timestamp) throws -> TurnEffects
     /// Performs an action, or a query, whose effects are nil.
     /// - Parameter scheduledAt: when it was to come by a schedule; nil: somebody asks for it.
     func perform(
@@ -53,6 +55,8 @@ package protocol ActorKindDefinition: Sendable {
     func validate(input: [UInt8], of action: String) throws(ActorError)
     func makeInstance(key: ActorKey, database: any DatabaseSource) -> any ActorInstance
     var migrations: [SQL] { get }
+    /// Whether the kind declares `onCancel`.
+    var handlesCancellation: Bool { get }
     /// nil: the token alone decides.
     var authorize: AuthorizeRule? { get }
     /// What its author wrote and nobody reads, a sentence each.
@@ -210,6 +214,8 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         retainedEvents = retained
     }
 
+    var handlesCancellation: Bool { Definition.CancelOutput.self != NoCancelHandler.self }
+
     var slips: [String] {
         func empty<Group: Declarations>(_ group: Group.Type, _ name: String) -> [String] {
             guard Group.self != NoDeclarations.self, DeclarationTable<Group>.shared.members.isEmpty else {
@@ -342,6 +348,10 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     package func fail(_ failure: RunFailure, now: Timestamp) throws -> TurnEffects {
         try turn(now: now) { turn in try kind.definition.onFailure(&turn, failure) }.effects
+    }
+
+    package func cancel(_ cancellation: RunCancellation, now: Timestamp) throws -> TurnEffects {
+        try turn(now: now) { turn in _ = try kind.definition.onCancel(&turn, cancellation) }.effects
     }
 
     package func perform(

@@ -30,6 +30,8 @@ public protocol DurableActor: Sendable {
     associatedtype RunOutput = NoOutput
     /// What `authorize` returns: a `Bool`, or nothing if it refuses by throwing.
     associatedtype AuthorizeOutput = NoAuthorization
+    /// The result type of `onCancel`. It is inferred; declare `onCancel` without a result.
+    associatedtype CancelOutput = NoCancelHandler
 
     /// Limits and times of this kind.
     var options: ActorOptions { get }
@@ -53,6 +55,9 @@ public protocol DurableActor: Sendable {
     /// Called once for each failure for good: of a step, of what undoes one, of the run. The turn commits
     /// with the record of the failure; if it throws, it changes nothing, and the run goes on all the same.
     func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) throws
+    /// Called once when the run ends as cancelled, after any compensations. The turn commits with the end of
+    /// the run. If it throws, it changes nothing and the run is still cancelled.
+    func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws -> CancelOutput
 
     /// Decides whether a caller from outside may do what its token allows.
     ///

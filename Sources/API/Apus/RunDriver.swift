@@ -12,6 +12,8 @@ package protocol RunDriver: AnyObject, Sendable {
     var runName: [UInt8] { get }
     /// The time of the last record that the code of a branch has passed (W8).
     func historyTime(in branch: WorkflowCore.Node) -> Timestamp
+    /// The digest of the input that the code of a branch has received.
+    func inputDigest(in branch: WorkflowCore.Node) -> InputDigest
     /// The code of a scope cannot go on with what is recorded: the run waits for other code. Nothing that
     /// this code still asks for is done.
     func stall(_ reason: String, in scope: WorkflowCore.Node)
@@ -44,9 +46,11 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func call(
         _ name: String, in scope: WorkflowCore.Node, _ call: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]?
-    /// The run of that actor is to end with this one.
-    @concurrent func adopt(_ child: ActorAddress) async throws
-    /// It has ended before.
+    /// Starts the run of another actor.
+    @concurrent func start(
+        _ name: String, in scope: WorkflowCore.Node, _ call: OutgoingCall, endsWithParent: Bool
+    ) async throws
+    /// A child run has ended.
     @concurrent func release(_ child: ActorAddress) async throws
     /// Nothing that has happened before is undone any more (W50).
     @concurrent func checkpoint(_ name: String, in scope: WorkflowCore.Node) async throws
@@ -104,6 +108,14 @@ package struct RecordedValue: Sendable {
     }
 }
 
+/// An effect succeeded and returned a value that cannot be stored. The step fails without another attempt.
+package struct UnstorableResult: RetryAdvising, Sendable, CustomStringConvertible {
+    /// The value, which the step's compensation receives.
+    package var value: any Sendable
+    package var description: String
+    package var retryAdvice: RetryAdvice { .never }
+}
+
 package enum OperationResult: Sendable {
     /// From the record; to be decoded.
     case recorded([UInt8])
@@ -120,7 +132,7 @@ package final class StepRequest: Sendable {
     package let timeout: Duration?
     package let ephemeral: Bool
     package let effect: @Sendable () async throws -> RecordedValue
-    package let commit: (@Sendable (RecordedValue, Timestamp) throws -> TurnEffects)?
+    package let commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?
     /// Undoes the effect, given its result; nil for a step that has failed (W54).
     package let rollback: (@Sendable (OperationResult?) async throws -> Void)?
     package let rollsBackFailure: Bool
@@ -130,7 +142,7 @@ package final class StepRequest: Sendable {
     init(
         name: String, scope: WorkflowCore.Node, retry: RetryPolicy, retryIf: (@Sendable (any Error) -> Bool)?,
         timeout: Duration?, ephemeral: Bool, effect: @escaping @Sendable () async throws -> RecordedValue,
-        commit: (@Sendable (RecordedValue, Timestamp) throws -> TurnEffects)?,
+        commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
         rollback: (@Sendable (OperationResult?) async throws -> Void)? = nil, rollsBackFailure: Bool = false
     ) {
         self.name = name

@@ -56,7 +56,7 @@ extension Workflow {
 
 extension StepAttempt {
     /// The attempt in which an effect was begun.
-    fileprivate static var running: StepAttempt {
+    static var running: StepAttempt {
         guard let current else {
             // Whatever runs effects does so in an attempt.
             preconditionFailure("a step's effect ran outside a step")

@@ -13,7 +13,8 @@ public enum EndOfParent: Sendable {
 /// Runs of other actors (W60).
 extension Workflow {
     /// Starts the run of another actor: exactly once, over crashes and moves of either side. Nothing happens
-    /// if there is an actor of that key.
+    /// if an actor with that key exists, with one exception: if a rewind or a restart of this run repeats the
+    /// operation that created the child, the child's run restarts with the given input.
     ///
     /// ```swift
     /// try await workflow.start("ship", \Shop.shipment, "order-1", input: address, endOfParent: .cancels)
@@ -26,9 +27,7 @@ extension Workflow {
         let target = try ActorAddress.of(kind, key)
         let input = try input.map { try PayloadCoding.encode($0) } ?? Payload.null.bytes
         let call = OutgoingCall(ActorRequest.Operation.startAction, input, of: target)
-        let isNew = try await driver.call(name, in: scope, call, within: nil) == Array("true".utf8)
-        // One that was there before belongs to somebody else.
-        if isNew, endOfParent == .cancels { try await driver.adopt(target) }
+        try await driver.start(name, in: scope, call, endsWithParent: endOfParent == .cancels)
     }
 
     /// Waits until the run of another actor has ended, hibernated like any wait.

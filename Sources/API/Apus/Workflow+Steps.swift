@@ -57,15 +57,11 @@ extension Workflow {
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
-        let instance = instance
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.recording(effect),
-                commit: { recorded, now in
-                    guard let value = recorded.value as? Value else { return TurnEffects() }
-                    return try instance.turn(now: now) { turn in try commit(&turn, value) }.effects
-                }, rollback: undoing(rollback, of: name)))
+                effect: Self.recording(effect), commit: committing(commit, of: name),
+                rollback: undoing(rollback, of: name)))
         return try record(of: name).value(of: result, as: Value.self)
     }
 
@@ -76,12 +72,10 @@ extension Workflow {
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
-        let instance = instance
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.recording(effect),
-                commit: { _, now in try instance.turn(now: now) { turn in try commit(&turn) }.effects },
+                effect: Self.recording(effect), commit: committing(commit),
                 rollback: Self.undoing(rollback)))
     }
 
@@ -123,7 +117,24 @@ extension Workflow {
         return try record(of: name).value(of: result, as: Reply.self)
     }
 
-    private static func undoing(
+    func committing<Value: Codable & Sendable>(
+        _ commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void, of name: String
+    ) -> @Sendable (OperationResult, Timestamp) throws -> TurnEffects {
+        let (instance, record) = (instance, record(of: name))
+        return { result, now in
+            let value = try record.value(of: result, as: Value.self)
+            return try instance.turn(now: now) { turn in try commit(&turn, value) }.effects
+        }
+    }
+
+    func committing(
+        _ commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+    ) -> @Sendable (OperationResult, Timestamp) throws -> TurnEffects {
+        let instance = instance
+        return { _, now in try instance.turn(now: now) { turn in try commit(&turn) }.effects }
+    }
+
+    static func undoing(
         _ rollback: (@Sendable () async throws -> Void)?
     ) -> (@Sendable (OperationResult?) async throws -> Void)? {
         guard let rollback else { return nil }
@@ -143,19 +154,18 @@ extension Workflow {
         }
     }
 
-    private static func recording<Value: Codable & Sendable>(
+    static func recording<Value: Codable & Sendable>(
         _ effect: @escaping @Sendable () async throws -> Value
     ) -> @Sendable () async throws -> RecordedValue {
         {
             let value = try await effect()
-            do { return try RecordedValue(encoding: value) } catch let error as EncodingError {
-                // The effect has happened, and would happen again.
-                throw Unretryable("the result cannot be recorded: \(error)")
+            do { return try RecordedValue(encoding: value) } catch {
+                throw UnstorableResult(value: value, description: "the result cannot be stored: \(error)")
             }
         }
     }
 
-    private static func recording(
+    static func recording(
         _ effect: @escaping @Sendable () async throws -> Void
     ) -> @Sendable () async throws -> RecordedValue {
         {

@@ -71,7 +71,8 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
 
     private mutating func nextGenerator() -> SplitMix64 {
         chances += 1
-        return SplitMix64(seed: StableNames.seed(run: driver.runName, path: path, count: chances))
+        let run = driver.inputDigest(in: branch).qualifying(driver.runName)
+        return SplitMix64(seed: StableNames.seed(run: run, path: path, count: chances))
     }
 
     /// The workflow of one iteration of a loop.

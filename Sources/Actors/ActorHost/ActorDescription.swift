@@ -202,8 +202,9 @@ enum ActorDescription {
             json.member("at") { $0.time(entry.recordedAt) }
             if [.step, .rollback].contains(entry.operation.kind) {
                 // What the outside world was told, to find its side of the step.
-                let key = StableNames.idempotencyKey(run: run, path: entry.path)
+                let key = entry.idempotencyKey(run: run)
                 json.member("idempotencyKey") { $0.string(key) }
+                if entry.operation.isOutcomeUnknown { json.member("outcome") { $0.string("unknown") } }
             }
             write(entry.operation, isCancelled: isCancelled, &json)
         }
@@ -276,7 +277,7 @@ enum ActorDescription {
         case .completed: "completed"
         case .retrying: attempts == 0 ? "due" : "retrying"
         case .failed(_, let timedOut): timedOut ? "timedOut" : "failed"
-        case .uncommitted: "failed"
+        case .uncommitted(_, let failure): failure.isCommitPending ? "running" : "failed"
         }
     }
 

@@ -63,9 +63,9 @@ extension ActorHost {
 
     /// The idempotency key that a step of a run has.
     package static func idempotencyKey(
-        of path: HistoryPath, actor: ActorAddress, id: ActorID, in store: StoreIdentity
+        of entry: HistoryEntry, actor: ActorAddress, id: ActorID, in store: StoreIdentity
     ) -> String {
-        StableNames.idempotencyKey(run: LiveActor.runName(store, actor, id), path: path)
+        entry.idempotencyKey(run: LiveActor.runName(store, actor, id))
     }
 }
 

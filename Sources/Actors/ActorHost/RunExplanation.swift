@@ -28,6 +28,10 @@ enum RunExplanation {
             if let next { text += " (timeout at \(time(next)))" }
             return text + (run.detail.hasPrefix("a message") ? ". Send a message to continue the run." : ".")
         case .rollingBack:
+            if let command = run.pendingCommand {
+                return "The run has been compensating interrupted steps since \(since). "
+                    + "The \(command.name) follows."
+            }
             let cause = run.failure?.isCancellation == true ? "was cancelled" : "failed"
             return "The run \(cause) and has been rolling back since \(since)."
         case .paused:

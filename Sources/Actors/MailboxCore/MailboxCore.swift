@@ -87,6 +87,12 @@ public struct MailboxCore: Sendable {
         names.compactMap { queues[$0]?.hidden.first?.visibleAt }.min()
     }
 
+    /// When the first message of these queues became available, or will.
+    public func firstAvailability(in names: [String]) -> UInt64? {
+        let ready = names.compactMap { queues[$0]?.ready.first?.enqueuedAt }.min()
+        return [ready, nextVisible(in: names)].compactMap { $0 }.min()
+    }
+
     /// Removes the messages of a queue that came before that time.
     public mutating func expire(_ queue: String, before time: UInt64) -> [QueuedMessage] {
         guard let found = queues[queue] else { return [] }

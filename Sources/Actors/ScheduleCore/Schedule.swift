@@ -48,13 +48,15 @@ public struct Schedule: Hashable, Sendable {
 
     /// Whether a program that says this once more wants what is there already.
     func isSame(as other: Schedule) -> Bool {
-        let sameRule: Bool
-        switch (rule, other.rule) {
-        case (.every(let interval, _), .every(let wanted, _)): sameRule = interval == wanted
-        default: sameRule = rule == other.rule
-        }
-        return sameRule && action == other.action && input == other.input && missed == other.missed
+        hasSameRule(as: other) && action == other.action && input == other.input && missed == other.missed
             && overlap == other.overlap
+    }
+
+    func hasSameRule(as other: Schedule) -> Bool {
+        switch (rule, other.rule) {
+        case (.every(let interval, _), .every(let wanted, _)): interval == wanted
+        default: rule == other.rule
+        }
     }
 
     func encoded() -> [UInt8] {

@@ -57,6 +57,41 @@ public struct ScheduleBook: Sendable {
         schedules.removeValue(forKey: name) == nil ? [] : [.delete(id: Self.id(name))]
     }
 
+    /// Keeps the times that `onWake` would otherwise skip by declaring existing schedules again.
+    ///
+    /// A schedule with an unchanged rule keeps its next time. A replaced schedule that was due still fires.
+    /// - Parameter earlier: the schedules before `onWake`.
+    public mutating func keepTimes(of earlier: [String: Schedule], at now: Timestamp) -> [Change] {
+        var changes: [Change] = []
+        for old in earlier.values.sorted(by: { ($0.next, $0.name) < ($1.next, $1.name) }) {
+            guard var declared = schedules[old.name], declared != old else { continue }
+            if declared.action == old.action, declared.hasSameRule(as: old) {
+                (declared.rule, declared.next) = (old.rule, old.next)
+            } else if old.next <= now {
+                schedules[old.name] = old
+                changes += queueDueFirings(of: old.name, at: now)
+            }
+            schedules[old.name] = declared
+            changes.append(.put(id: Self.id(old.name), declared.encoded()))
+        }
+        return changes
+    }
+
+    /// Stores the due times of a schedule as firings that have not run yet.
+    private mutating func queueDueFirings(of name: String, at now: Timestamp) -> [Change] {
+        var changes: [Change] = []
+        for _ in 0..<Self.firingsMax {
+            guard let schedule = schedules[name], schedule.next <= now else { break }
+            switch begin(schedule, at: now) {
+            case .pass(let passed): changes += passed
+            case .fire(let firing, let advanced):
+                underWay.remove(firing.number)
+                changes += advanced + started(firing)
+            }
+        }
+        return changes
+    }
+
     // MARK: Firing
 
     /// When the actor has something to do by itself while it is in memory.
@@ -91,13 +126,15 @@ public struct ScheduleBook: Sendable {
 
     /// The first thing that is due; nil: nothing.
     public mutating func next(at now: Timestamp) -> Due? {
-        if let open = firings.first(where: { $0.outcome == .running && !underWay.contains($0.number) }) {
+        let due = schedules.values.filter { $0.next <= now && !isHeldUp($0) }
+            .min { ($0.next, $0.name) < ($1.next, $1.name) }
+        if let open = firings.first(where: { $0.outcome == .running && !underWay.contains($0.number) }),
+            open.due <= due?.next ?? now
+        {
             // Its end was not recorded: it is the same firing once more.
             underWay.insert(open.number)
             return .fire(open, [])
         }
-        let due = schedules.values.filter { $0.next <= now && !isHeldUp($0) }
-            .min { ($0.next, $0.name) < ($1.next, $1.name) }
         guard let schedule = due else { return nil }
         return begin(schedule, at: now)
     }

@@ -16,6 +16,25 @@ public struct FailureRecord: Hashable, Sendable {
     var withoutValue: FailureRecord { FailureRecord(type: type, message: message) }
 }
 
+/// The failure types that the engine itself records.
+extension FailureRecord {
+    /// The node abandoned a running attempt.
+    public static let interrupted = "Interrupted"
+    /// An attempt exceeded its timeout.
+    public static let timedOut = "TimedOut"
+    /// The effect succeeded and returned a value that cannot be stored.
+    public static let unstorableResult = "UnstorableResult"
+    /// The effect succeeded, and the run is stalled until the step's commit turn can be stored.
+    public static let commitPending = "commit pending"
+
+    /// Whether the step's commit turn is still to be performed.
+    public var isCommitPending: Bool { type == Self.commitPending }
+
+    var leavesOutcomeUnknown: Bool {
+        [Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.processDied].contains(type)
+    }
+}
+
 /// An error as JSON, and the whole name of its type, by which it is found again.
 public struct ErrorValue: Hashable, Sendable {
     /// The JSON at the most; a larger error is kept without.

@@ -10,8 +10,8 @@ public enum StepState: Hashable, Sendable {
     case retrying(at: UInt64, interruptions: UInt64 = 0)
     /// Ended for good; `timedOut` when its last attempt ran out of time.
     indirect case failed(FailureRecord, timedOut: Bool)
-    /// Ended for good, because the turn that was to commit its result threw. The effect has happened, and the
-    /// result is kept for what undoes it.
+    /// The effect succeeded and the turn that commits its result threw. The step has failed, and the result
+    /// is kept for its compensation, unless the failure `isCommitPending`: then a replay repeats the turn.
     indirect case uncommitted(value: [UInt8], FailureRecord)
 }
 
@@ -139,8 +139,8 @@ public struct HistoryEntry: Hashable, Sendable {
     /// Version 1 does not tell a taken message's priority and delivery, version 2 knows no messages to other
     /// actors, version 3 no interrupted attempts, version 4 no branches and nothing that is undone,
     /// version 5 no results of steps that failed, version 6 no versions of the code, version 7 no errors with
-    /// a value; what needs no more is still written so.
-    public static let version: UInt8 = 8
+    /// a value, version 8 no input digest. An entry is written in the oldest version that can hold it.
+    public static let version: UInt8 = 9
     /// How many failed attempts a step's entry keeps.
     public static let failuresMax = 20
 
@@ -150,8 +150,14 @@ public struct HistoryEntry: Hashable, Sendable {
     /// Partition time of the last change, microseconds since 1970.
     public var recordedAt: UInt64
     public var operation: HistoryOperation
+    /// The input that the run had received at this operation. It is part of a step's idempotency key.
+    public var inputDigest: InputDigest
 
-    public init(sequence: UInt64, path: HistoryPath, recordedAt: UInt64, operation: HistoryOperation) {
+    public init(
+        sequence: UInt64, path: HistoryPath, recordedAt: UInt64, operation: HistoryOperation,
+        inputDigest: InputDigest = .empty
+    ) {
+        self.inputDigest = inputDigest
         self.sequence = sequence
         self.path = path
         self.recordedAt = recordedAt
@@ -167,11 +173,12 @@ public struct HistoryEntry: Hashable, Sendable {
     /// Encodes into memory that is used again: what the writer held before is forgotten.
     public func encode(to writer: inout ByteWriter) {
         writer.removeAll()
-        let version = operation.version
+        let version = inputDigest == .empty ? operation.version : 9
         writer.byte(version)
         writer.varint(sequence)
         path.write(to: &writer)
         writer.varint(recordedAt)
+        if version > 8 { writer.fixed(inputDigest.rawValue) }
         writer.byte(operation.kind.rawValue)
         operation.write(to: &writer, version)
     }
@@ -185,13 +192,16 @@ public struct HistoryEntry: Hashable, Sendable {
         let sequence = try reader.varint().countable("an entry's sequence")
         let path = try HistoryPath.read(&reader)
         let recordedAt = try reader.varint()
+        let inputDigest = version > 8 ? InputDigest(rawValue: try reader.fixed()) : .empty
         let rawKind = try reader.byte()
         guard let kind = OperationKind(rawValue: rawKind), kind.firstVersion <= version else {
             throw .unknown(what: "operation", value: UInt64(rawKind))
         }
         let operation = try HistoryOperation.read(kind, &reader, version)
         try reader.finish()
-        return HistoryEntry(sequence: sequence, path: path, recordedAt: recordedAt, operation: operation)
+        return HistoryEntry(
+            sequence: sequence, path: path, recordedAt: recordedAt, operation: operation,
+            inputDigest: inputDigest)
     }
 }
 

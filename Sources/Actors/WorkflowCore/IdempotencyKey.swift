@@ -28,3 +28,11 @@ public enum StableNames {
         return String(repeating: "0", count: 16 - digits.count) + digits
     }
 }
+
+extension HistoryEntry {
+    /// The idempotency key of this step or compensation.
+    /// - Parameter run: the result of `RunLife.stepName` for this entry.
+    public func idempotencyKey(run: [UInt8]) -> String {
+        StableNames.idempotencyKey(run: inputDigest.qualifying(run), path: path)
+    }
+}

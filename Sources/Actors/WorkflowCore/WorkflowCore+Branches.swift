@@ -4,6 +4,7 @@ extension WorkflowCore {
     struct Progress: Sendable {
         /// Time of the last record that it has passed, microseconds since 1970.
         var passedAt: UInt64
+        var inputDigest = InputDigest.empty
         /// How many processes ended under it without its getting further (W13).
         var crashes: UInt64 = 0
         /// It only goes over what is recorded, to say how that is undone.
@@ -94,6 +95,7 @@ extension WorkflowCore {
         case .step(.started, _, _, _), .step(.retrying, _, _, _), .sleep(_, done: false),
             .next(_, taken: nil), .call(_, _, .waiting):
             false
+        case .step(.uncommitted(_, let failure), _, _, _): !failure.isCommitPending
         case nil: !items[Int(node.index)].children.isEmpty
         default: true
         }
@@ -147,9 +149,12 @@ extension WorkflowCore {
 
     /// The code has left a scope that is recorded.
     public mutating func pass(_ scope: Node) {
-        if let entry = items[Int(scope.index)].entry {
-            pass(entry.recordedAt, at: scope.index)
-        }
+        if let entry = items[Int(scope.index)].entry { pass(entry, at: scope.index) }
+    }
+
+    mutating func pass(_ entry: HistoryEntry, at index: Int32) {
+        pass(entry.recordedAt, at: index)
+        restoreInputDigest(from: entry, at: index)
     }
 
     /// The branches that the history of a join or race has.
@@ -166,7 +171,7 @@ extension WorkflowCore {
         }
     }
 
-    private func progress(of branch: Int32) -> Progress {
+    func progress(of branch: Int32) -> Progress {
         branch == 0 ? trunk : branches[branch] ?? Progress(passedAt: trunk.passedAt)
     }
 }

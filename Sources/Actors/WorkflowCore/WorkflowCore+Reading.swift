@@ -34,6 +34,20 @@ extension HistoryOperation {
             .rollback(.retrying, _, _, _), .sleep(_, done: false), .next(_, taken: nil),
             .loop(_, _, result: nil), .call(_, _, .waiting):
             true
+        case .step(.uncommitted(_, let failure), _, _, _): failure.isCommitPending
+        default: false
+        }
+    }
+
+    /// Whether the last attempt of a step or a compensation may have had its effect without a stored result.
+    public var isOutcomeUnknown: Bool {
+        switch self {
+        case .step(let state, _, let failures, _), .rollback(let state, _, let failures, _):
+            switch state {
+            case .completed, .uncommitted: false
+            case .failed(let failure, _): failure.leavesOutcomeUnknown
+            case .started, .retrying: failures.last?.failure.leavesOutcomeUnknown ?? false
+            }
         default: false
         }
     }

@@ -184,13 +184,14 @@ extension WorkflowCore {
     }
 
     /// Whether the code has caught the failure for which something was undone, and the record of that stays.
+    /// A step that a join or a race interrupted is compensated in the same way, without a failure of the run.
     func isCaught(_ index: Int32, besides deleted: Set<UInt64>) -> Bool {
+        let wasInterrupted = isOfOpenStep(index)
         var index = items[Int(index)].parent
         while index > 0 {
-            if let entry = items[Int(index)].entry, case .attempt(.some) = entry.operation,
-                !deleted.contains(entry.sequence)
-            {
-                return true
+            if let entry = items[Int(index)].entry, !deleted.contains(entry.sequence) {
+                if case .attempt(.some) = entry.operation { return true }
+                if wasInterrupted, !entry.operation.cancelledBranches.isEmpty { return true }
             }
             index = items[Int(index)].parent
         }
@@ -261,7 +262,8 @@ extension RunRecovery {
         }
         changed.append(
             HistoryEntry(
-                sequence: entry.sequence, path: entry.path, recordedAt: time, operation: operation))
+                sequence: entry.sequence, path: entry.path, recordedAt: time, operation: operation,
+                inputDigest: entry.inputDigest))
     }
 
     /// The operation is performed as if it never had been.

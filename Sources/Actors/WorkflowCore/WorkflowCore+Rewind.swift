@@ -134,7 +134,8 @@ extension WorkflowCore {
             let reopened = HistoryOperation.loop(iteration: number, state: start, result: nil)
             rewind.recovery.changed.append(
                 HistoryEntry(
-                    sequence: entry.sequence, path: entry.path, recordedAt: time, operation: reopened))
+                    sequence: entry.sequence, path: entry.path, recordedAt: time, operation: reopened,
+                    inputDigest: (items[Int(child)].entry ?? entry).inputDigest))
         default: break
         }
     }

@@ -18,9 +18,19 @@ extension WorkflowCore {
     }
 
     /// The next one to be performed.
-    public func lastRollback(under scope: Node) -> Node? {
-        dueRollbacks.lazy.filter { isUnder($0.value, scope.index) }.max { $0.key < $1.key }
-            .map { node($0.value) }
+    /// - Parameter selection: the sequence numbers of the compensations to consider; nil for all.
+    public func lastRollback(under scope: Node, among selection: Set<UInt64>? = nil) -> Node? {
+        dueRollbacks.lazy.filter { selection?.contains($0.key) ?? true && isUnder($0.value, scope.index) }
+            .max { $0.key < $1.key }.map { node($0.value) }
+    }
+
+    /// The sequence numbers of the due compensations whose steps began and did not end.
+    public func rollbacksOfOpenSteps(under scope: Node) -> Set<UInt64> {
+        Set(dueRollbacks.filter { isOfOpenStep($0.value) && isUnder($0.value, scope.index) }.keys)
+    }
+
+    func isOfOpenStep(_ rollback: Int32) -> Bool {
+        items[Int(items[Int(rollback)].parent)].entry?.operation.isOpen ?? false
     }
 
     /// The branches of a join or a race in which something can be undone.
@@ -74,12 +84,15 @@ extension WorkflowCore {
     ) -> (scope: Node, state: [UInt8]?) {
         let scope = enter(iteration: number, of: loop)
         let loopEntry = items[Int(loop.index)].entry
-        if case .iteration(let startedAt, let state)? = items[Int(scope.index)].entry?.operation {
+        if let entry = items[Int(scope.index)].entry,
+            case .iteration(let startedAt, let state) = entry.operation
+        {
             pass(startedAt, at: loop.index)
+            restoreInputDigest(from: entry, at: loop.index)
             return (scope, state)
         }
         if let loopEntry, case .loop(number, let state, nil) = loopEntry.operation, number > 0 {
-            pass(loopEntry.recordedAt, at: loop.index)
+            pass(loopEntry, at: loop.index)
             return (scope, state)
         }
         return (scope, nil)
@@ -93,7 +106,7 @@ extension WorkflowCore {
         }
     }
 
-    private func isUnder(_ index: Int32, _ scope: Int32) -> Bool {
+    func isUnder(_ index: Int32, _ scope: Int32) -> Bool {
         var index = index
         while index != scope {
             guard index > 0 else { return false }

@@ -57,8 +57,9 @@ public struct WorkflowCore: Sendable {
     /// - Parameters:
     ///   - startedAt: when the run began, microseconds since 1970.
     ///   - sequence: the first number that may be given to an entry.
-    public init(startedAt: UInt64, from sequence: UInt64 = 1) {
-        trunk = Progress(passedAt: startedAt)
+    ///   - input: the digest of the run's input.
+    public init(startedAt: UInt64, from sequence: UInt64 = 1, input: InputDigest = .empty) {
+        trunk = Progress(passedAt: startedAt, inputDigest: input)
         nextSequence = max(1, sequence)
     }
 
@@ -128,7 +129,7 @@ public struct WorkflowCore: Sendable {
                 unvisitedEntries -= 1
             }
             // The code of a scope begins before its record was made; who enters or skips it passes that.
-            if !kind.isScope { pass(entry.recordedAt, at: child) }
+            if !kind.isScope { pass(entry, at: child) }
             return (node, entry.operation)
         }
         try checkFresh(component, kind: kind, under: parent)
@@ -171,13 +172,11 @@ public struct WorkflowCore: Sendable {
     /// - Returns: the entry to store under its sequence number.
     public mutating func record(_ operation: HistoryOperation, at node: Node, time: UInt64) -> HistoryEntry {
         let index = Int(node.index)
-        let entry: HistoryEntry
-        if let old = items[index].entry {
-            entry = HistoryEntry(
-                sequence: old.sequence, path: old.path, recordedAt: time, operation: operation)
-        } else {
-            entry = HistoryEntry(
-                sequence: nextSequence, path: path(of: node), recordedAt: time, operation: operation)
+        let old = items[index].entry
+        let entry = HistoryEntry(
+            sequence: old?.sequence ?? nextSequence, path: old?.path ?? path(of: node), recordedAt: time,
+            operation: operation, inputDigest: inputDigest(toRecord: operation.kind, at: node))
+        if old == nil {
             nextSequence += 1
             entryCount += 1
         }
@@ -244,6 +243,11 @@ public struct WorkflowCore: Sendable {
         entry.operation = .next(deadline: deadline, taken: messages)
         items[Int(next.index)].entry = entry
         return entry
+    }
+
+    /// The operation of that name in a scope, if the code or the history has one.
+    public func node(named name: String, in scope: Node) -> Node? {
+        holds(scope) ? items[Int(scope.index)].children[.name(name)].map(node) : nil
     }
 
     /// The number of an operation's entry; nil if it has none.
@@ -386,7 +390,7 @@ public struct WorkflowCore: Sendable {
             throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
         }
         items[Int(scope.index)].unvisited -= 1
-        if let entry { pass(entry.recordedAt, at: child) }
+        if let entry { pass(entry, at: child) }
         giveUp(child)
     }
 

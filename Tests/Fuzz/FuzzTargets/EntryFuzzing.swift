@@ -74,6 +74,23 @@ extension FuzzTarget {
                 status: .waiting, since: 9, startedAt: 8,
                 parking: Parking(cause: .quarantined, reason: "turn \"add\"", since: 7),
                 strikes: [Strike(time: 5, reason: "one"), Strike(time: 6, reason: "two")],
-                steering: [SteeringRecord(time: 7, by: "ada", command: "recover", outcome: "went on")])
+                steering: [SteeringRecord(time: 7, by: "ada", command: "recover", outcome: "went on")]),
+            linkedRun,
         ]
+
+    private static let parent = ParentLink(actor: [1], run: [2], path: HistoryPath([.name("start")]))
+
+    private static let linkedRun = {
+        var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
+        (run.parent, run.startingChildren, run.inputDigest) = (parent, ["child/a"], InputDigest(rawValue: 5))
+        run.pendingCommand = PendingCommand(.restart(input: [0x31]), after: [3, 4])
+        return run
+    }()
+
+    public static let childCall = FuzzTarget(
+        "ChildCall", corpus: [.start(input: [0x31]), .cancel].map { ChildCall($0, from: parent).encoded() }
+    ) { bytes in
+        guard let call = try? ChildCall.decode(bytes) else { return nil }
+        return (try? ChildCall.decode(call.encoded())) == call ? nil : "a child call changed: \(call)"
+    }
 }

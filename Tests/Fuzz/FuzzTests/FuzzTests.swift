@@ -62,6 +62,8 @@ struct FuzzTests {
         "WorkflowCore/HistoryPath": "HistoryEntry",
         "WorkflowCore/Run/RunRecord": "RunRecord",
         "WorkflowCore/Run/RunLife": "RunRecord",
+        "WorkflowCore/Run/PendingCommand": "RunRecord",
+        "WorkflowCore/Run/ParentLink": "ChildCall",
         "WorkflowCore/Run/Parking": "RunRecord",
         "WorkflowCore/Run/SteeringRecord": "RunRecord",
         "ClientProtocol/ClientFrame": "ClientFrame",

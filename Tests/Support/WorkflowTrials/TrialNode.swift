@@ -97,8 +97,9 @@ package final class TrialNode<R: Registry>: Sendable {
     }
 
     /// Stops in good order and starts again.
-    package func restart() async throws {
+    package func restart(after downtime: Duration = .zero) async throws {
         try await current.host.stop()
+        if downtime > .zero { clock.advance(by: downtime) }
         crash()
     }
 
@@ -120,7 +121,7 @@ package final class TrialNode<R: Registry>: Sendable {
                 guard let entry = try? HistoryEntry.decode(item.body),
                     case .step(.completed, _, _, _) = entry.operation
                 else { continue }
-                steps.insert(StableNames.idempotencyKey(run: runName(actor, in: store), path: entry.path))
+                steps.insert(entry.idempotencyKey(run: runName(actor, in: store)))
             }
         }
         return steps

@@ -1,4 +1,5 @@
 import Apus
+import ByteCoding
 import ClientProtocol
 import Synchronization
 import WorkflowCore
@@ -44,7 +45,18 @@ enum RunBranch {
 /// Joins and races (W41, W42).
 extension LiveActor {
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult] {
-        try await operation { self.startFork(request, $0) }
+        typealias End = (results: [BranchResult], node: WorkflowCore.Node, interrupted: Set<UInt64>)
+        let end: End = try await operation { resume in
+            self.startFork(request) { result in
+                guard let node = self.run.history.node(named: request.name, in: request.scope) else {
+                    return resume(.failure(RunClosed()))
+                }
+                resume(result.map { ($0, node, self.run.history.rollbacksOfOpenSteps(under: node)) })
+            }
+        }
+        // No code will ever learn the outcome of the steps that the fork interrupted.
+        if !end.interrupted.isEmpty { try await undo(end.node, among: end.interrupted, inCode: true) }
+        return end.results
     }
 
     private func startFork(
@@ -125,7 +137,9 @@ extension LiveActor {
             shard.executor.perform {
                 self.whenFree {
                     self.code.branches[ticket] = nil
-                    self.branchEnded(index, of: fork, at: scope, result)
+                    self.afterInterruptedStepsAreFound(besides: scope) {
+                        self.branchEnded(index, of: fork, at: scope, result)
+                    }
                 }
             }
         }
@@ -172,6 +186,11 @@ extension LiveActor {
         }
         let open = outcomes.indices.filter { outcomes[$0] == nil }.compactMap { execution.scopes[$0] }
         var operations = takeBack(from: open.flatMap(run.history.openScopes(in:)))
+        operations += run.interruptSteps(under: execution.node, at: now, isFinal: true).map(
+            TurnOperation.init)
+        operations += run.removeNeedlessRollbacks(under: execution.node).map(TurnOperation.deleteEntry)
+        let ended = outcomes.indices.filter { outcomes[$0] != nil }.compactMap { execution.scopes[$0] }
+        run.history.digest(branches: ended, at: execution.node)
         // Where very many fail, each says less.
         let room = max(64, Self.failureBytesMax / max(1, outcomes.count))
         let records = zip(request.branches, outcomes).map { branch, outcome in
@@ -201,8 +220,8 @@ extension LiveActor {
         for branch in tasks where !run.history.isOpen(branch.scope) {
             shard.cancel(branch.task)
         }
-        let times = branchTimes.withLock { $0 }.filter { run.history.isOpen($0.key) }
-        branchTimes.withLock { $0 = times }
+        let positions = branchPositions.withLock { $0 }.filter { run.history.isOpen($0.key) }
+        branchPositions.withLock { $0 = positions }
         end(run.closeBranches())
     }
 

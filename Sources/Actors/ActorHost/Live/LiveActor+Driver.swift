@@ -10,8 +10,13 @@ import WorkflowCore
 /// Brings what the run's code asks for to the thread of the actor's shard.
 extension LiveActor: RunDriver {
     func historyTime(in branch: WorkflowCore.Node) -> Timestamp {
-        let time = branch == .root ? nil : branchTimes.withLock { $0[branch] }
+        let time = branch == .root ? nil : branchPositions.withLock { $0[branch]?.time }
         return Timestamp(rawValue: time ?? passedAt.load(ordering: .relaxed))
+    }
+
+    func inputDigest(in branch: WorkflowCore.Node) -> InputDigest {
+        let digest = branch == .root ? nil : branchPositions.withLock { $0[branch]?.inputDigest }
+        return digest ?? InputDigest(rawValue: passedInput.load(ordering: .relaxed))
     }
 
     /// Starts an operation on the shard's thread and waits until it calls back.

@@ -14,6 +14,10 @@ extension LiveActor {
     /// - Parameter tombstone: what is left of the last actor of this key.
     func create(by identity: RequestIdentity?, replacing tombstone: Tombstone?) throws {
         let time = now
+        if case .request(let request) = shard.caller, let parent = request.parent {
+            run.link(to: parent, isNew: true)
+        }
+        digestInput()
         instance = enter(.state) { kind.makeInstance(key: address.key, database: database) }
         let inputBytes = input?.count ?? 0
         var (_, turn) = try performTurn(.hook("onCreate"), others: inputBytes) {
@@ -45,6 +49,11 @@ extension LiveActor {
         }
     }
 
+    /// Makes the idempotency keys of a run that is about to start depend on its input.
+    func digestInput() {
+        if let input, shard.store.formatVersion >= .v3 { run.digest(input: input) }
+    }
+
     /// What a record that creates the actor begins with.
     func creation(replacing tombstone: Tombstone?, at time: Timestamp) -> [TurnOperation] {
         var operations: [TurnOperation] = tombstone == nil ? [] : [.destroy]
@@ -68,6 +77,7 @@ extension LiveActor {
         // A run that stalled in this process finds the same code (W7).
         let isTried = run.record.status == .stalled && shard.parkedRuns.contains(timerKey)
         if isTried || run.record.status == .paused { run.stay() }
+        if wakesLate, !run.isClosed, !run.record.status.hasEnded { beginCatchUp() }
         // The migrations have a record of their own, because each record has a limit.
         if !commit.isEmpty { record([]) {} }
         if crashed {
@@ -77,7 +87,11 @@ extension LiveActor {
             record([]) { [self] in whenFree { if self.code.task == nil { self.startRun() } } }
         }
         do {
-            let (_, turn) = try performTurn(.hook("onWake")) { ((), try instance.wake(now: now)) }
+            let earlier = schedules.schedules
+            var (_, turn) = try performTurn(.hook("onWake")) { ((), try instance.wake(now: now)) }
+            if turn.hasSchedules {
+                turn.operations += schedules.keepTimes(of: earlier, at: now).map(TurnOperation.init)
+            }
             if !turn.isEmpty { record(turn) {} }
         } catch {
             shard.logger.error("onWake of \(address) failed: \(error)")

@@ -74,6 +74,13 @@ extension LiveActor {
         _ name: String, in scope: WorkflowCore.Node, _ call: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {
         try Self.checkSize(call.input, "the input")
+        return try await self.call(name, in: scope, checked: call, within: within)
+    }
+
+    /// Performs a call whose input is known to be within the limit.
+    @concurrent func call(
+        _ name: String, in scope: WorkflowCore.Node, checked call: OutgoingCall, within: Duration?
+    ) async throws -> [UInt8]? {
         let reply: [UInt8]? = try await operation { self.startCall(name, scope, call, within, $0) }
         guard let reply else { return nil }
         switch try ReplyRecord.decode(reply) {
@@ -141,7 +148,7 @@ extension LiveActor {
         let timeOut = { [self] in
             record([entry(.call(sent, deadline: deadline, .timedOut), at: node)]) { resume(.success(nil)) }
         }
-        if let deadline, deadline <= now.rawValue { return timeOut() }
+        if let deadline, deadline <= now.rawValue, isAheadOfOtherEvents { return timeOut() }
         wait(
             for: .answer(target: sent.target), at: node, until: deadline,
             CodeWait(

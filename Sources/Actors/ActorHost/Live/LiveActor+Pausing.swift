@@ -50,13 +50,23 @@ extension LiveActor {
     // MARK: Cancelling
 
     func cancel(_ steering: Steering, _ request: ShardRequest, undoing: Bool) throws {
-        guard let verdict = try admit(.cancel(undoing: undoing), request) else { return }
+        if let parent = request.parent, parent.actor != run.record.parent?.actor {
+            return answer(request, "the run was not started by \(steering.by)")
+        }
+        // Another run cannot repeat its cancellation, so the call waits until the actor is released.
+        if request.isKeptCall, !isHeld, let parking = run.record.parking, !run.record.status.hasEnded {
+            return refuseParked(request, .parked(address, parking))
+        }
+        let command: RunCore.Command =
+            request.isKeptCall ? .cancelByRun(undoing: undoing) : .cancel(undoing: undoing)
+        guard let verdict = try admit(command, request) else { return }
         let isUndone = verdict == .undoFirst
-        try takeHold(needsCode: isUndone)
-        interruptSteps()
+        try takeHold(needsCode: isUndone && !request.isKeptCall)
+        interruptSteps(isFinal: true)
+        let interrupted = clause(for: InterruptedSteps(in: run.history.entries))
         let (operations, tellSenders) = releaseAllMessages(Self.runEndedError)
         guard isUndone else {
-            let (memory, tell) = note(steering, request, "the run was cancelled")
+            let (memory, tell) = note(steering, request, "the run was cancelled" + interrupted)
             closeRun()
             run.end(.cancelled, nil, at: now)
             return recordEnd(operations + memory) {
@@ -65,7 +75,9 @@ extension LiveActor {
             }
         }
         run.cancelUndoing(steering.describe("cancelled"), at: now)
-        let (memory, tell) = note(steering, request, "the run will be rolled back and then cancelled")
+        let (memory, tell) = note(
+            steering, request, "the run will be rolled back and then cancelled" + interrupted)
+        shard.parkedRuns.remove(timerKey)
         goOn(operations + memory) {
             tell()
             tellSenders()

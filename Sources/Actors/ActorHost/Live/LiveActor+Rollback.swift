@@ -16,17 +16,55 @@ extension LiveActor {
 
     /// A step has happened: what undoes it is due from now on, and belongs into the same record.
     func addRollback(of step: StepExecution, _ result: OperationResult?) -> [TurnOperation] {
-        guard let body = step.request.rollback else { return [] }
+        guard step.request.rollback != nil else { return [] }
+        var operations: [TurnOperation] = []
+        if let early = run.history.rollback(of: step.node) {
+            // Compensations run in the reverse order of their entries, which must be the order of the ends.
+            code.compensations[early] = nil
+            operations = run.history.removeRollback(early).map(TurnOperation.deleteEntry)
+        }
         let node = run.history.addRollback(to: step.node)
-        code.compensations[node] = Compensation(step: step.request.name) { try await body(result) }
+        keepRollback(of: step.node, step.request, result)
         let due = HistoryOperation.rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0)
-        return [entry(due, at: node)]
+        return operations + [entry(due, at: node)]
+    }
+
+    /// Makes the compensation of a `rollbackOnFailure` step due before an attempt, so that it is found after
+    /// any kind of interruption.
+    func addEarlyRollback(of step: StepExecution) -> [TurnOperation] {
+        guard step.request.compensatesFailure else { return [] }
+        guard run.history.rollback(of: step.node) != nil else { return addRollback(of: step, nil) }
+        keepRollback(of: step.node, step.request, nil)
+        return []
     }
 
     /// A step answers from its record: the code says once more how to undo it.
     func keepRollback(of step: WorkflowCore.Node, _ request: StepRequest, _ result: OperationResult?) {
         guard let body = request.rollback, let node = run.history.rollback(of: step) else { return }
-        code.compensations[node] = Compensation(step: request.name) { try await body(result) }
+        guard result == nil, !request.rollsBackFailure,
+            case .step(.failed(let failure, _), let attempts, _, _)? = run.history.recorded(at: step),
+            failure.type == FailureRecord.unstorableResult
+        else {
+            code.compensations[node] = Compensation(step: request.name) { try await body(result) }
+            return
+        }
+        let attempt = self.attempt(attempts + 1, at: step)
+        code.compensations[node] = Compensation(step: request.name) {
+            try await body(.fresh(try await request.fetchUnstoredResult(as: attempt)))
+        }
+    }
+
+    /// Registers the compensation of a step at which a replay ends because the step was interrupted.
+    func keepRollback(ofInterrupted request: StepRequest) {
+        guard !run.isClosed, run.history.isOpen(request.scope),
+            let node = run.history.node(named: request.name, in: request.scope),
+            let recorded = run.history.recorded(at: node), recorded.isOpen
+        else { return }
+        if case .step(.uncommitted(let value, _), _, _, _) = recorded {
+            keepRollback(of: node, request, .recorded(value))
+        } else {
+            keepRollback(of: node, request, nil)
+        }
     }
 
     @concurrent func checkpoint(_ name: String, in scope: WorkflowCore.Node) async throws {
@@ -38,9 +76,7 @@ extension LiveActor {
             var operations = [self.entry(.checkpoint, at: node)]
             for rollback in self.run.history.rollbacks(before: node) {
                 self.code.compensations[rollback] = nil
-                operations += self.run.history.removeRollback(rollback).map {
-                    .delete(.history, id: TurnOperation.itemID($0))
-                }
+                operations += self.run.history.removeRollback(rollback).map(TurnOperation.deleteEntry)
             }
             self.record(operations) { resume(.success(())) }
         }
@@ -83,15 +119,17 @@ extension LiveActor {
     /// The run's code has failed: undoes what it did, then ends.
     func unwind(because failure: FailureRecord) {
         run.unwind(because: failure)
+        let selection = run.record.pendingCommand?.rollbacks
         code.task = Task(executorPreference: self) { [self] in
             let isDone: Bool
             do {
-                try await undo(.root, inCode: false)
+                try await undo(.root, among: selection, inCode: false)
                 isDone = true
             } catch { isDone = false }
             shard.executor.perform {
                 self.whenFree {
                     guard isDone, !self.run.isClosed else { return }
+                    if let command = self.run.record.pendingCommand { return self.perform(pending: command) }
                     self.run.endUnwinding(at: self.now)
                     self.recordEnd()
                 }
@@ -101,12 +139,16 @@ extension LiveActor {
 
     /// Compensates the steps that have completed in a scope, the last one first (W51). One that cannot be
     /// compensated is reported, and the older ones follow (W52).
-    /// - Parameter inCode: on behalf of the run's code, which may only be going over its records.
-    @concurrent private func undo(_ scope: WorkflowCore.Node, inCode: Bool) async throws {
+    /// - Parameters:
+    ///   - selection: the sequence numbers of the compensations to run; nil for all.
+    ///   - inCode: on behalf of the run's code, which may only be going over its records.
+    @concurrent func undo(
+        _ scope: WorkflowCore.Node, among selection: Set<UInt64>? = nil, inCode: Bool
+    ) async throws {
         while true {
             do {
                 let isDone: Bool = try await operation { resume in
-                    guard self.run.history.lastRollback(under: scope) != nil else {
+                    guard self.run.history.lastRollback(under: scope, among: selection) != nil else {
                         return resume(.success(true))
                     }
                     let isOver = inCode && self.run.history.isReplayOnly(scope)
@@ -114,7 +156,9 @@ extension LiveActor {
                 }
                 if isDone { return }
                 _ = try await withUnsafeThrowingContinuation { continuation in
-                    shard.executor.perform { self.whenFree { self.undoLast(under: scope, continuation) } }
+                    shard.executor.perform {
+                        self.whenFree { self.undoLast(under: scope, among: selection, continuation) }
+                    }
                 }
             } catch let failure as StepFailure {
                 shard.logger.error("\(address) failed to roll back \"\(failure.step)\": \(failure.message)")
@@ -122,8 +166,11 @@ extension LiveActor {
         }
     }
 
-    private func undoLast(under scope: WorkflowCore.Node, _ continuation: StepContinuation) {
-        guard !run.isClosed, run.history.isOpen(scope), let node = run.history.lastRollback(under: scope)
+    private func undoLast(
+        under scope: WorkflowCore.Node, among selection: Set<UInt64>?, _ continuation: StepContinuation
+    ) {
+        guard !run.isClosed, run.history.isOpen(scope),
+            let node = run.history.lastRollback(under: scope, among: selection)
         else {
             return continuation.resume(throwing: RunClosed())
         }
@@ -162,10 +209,27 @@ extension LiveActor {
                 self.code.isReplayAwaited = false
                 self.code.compensations = [:]
                 // Places of the history that was.
-                self.branchTimes.withLock { $0 = [:] }
+                self.branchPositions.withLock { $0 = [:] }
                 self.run.reopen()
+                self.beginCatchUp()
                 self.startRun()
             }
         }
+    }
+}
+
+extension StepRequest {
+    /// Repeats the effect under its own idempotency key to obtain a result that could not be stored.
+    fileprivate func fetchUnstoredResult(as attempt: StepAttempt) async throws -> any Sendable {
+        guard retry.retries != 0 else {
+            throw Unretryable(
+                """
+                the result of step "\(name)" could not be stored and the step allows only one attempt; \
+                use rollbackOnFailure to compensate it without a result
+                """)
+        }
+        do {
+            return try await StepAttempt.$current.withValue(attempt) { try await effect() }.value
+        } catch let unstored as UnstorableResult { return unstored.value }
     }
 }

@@ -76,7 +76,8 @@ extension LiveActor {
     ///   - tell: called when that is committed.
     func recordEnd(_ operations: [TurnOperation] = [], _ tell: @escaping () -> Void = {}) {
         let failure = run.record.status == .failed ? run.record.failure : nil
-        let told = failure.map { tellCode(of: .run, $0) }
+        let told =
+            run.record.status == .cancelled ? reportCancellation() : failure.map { tellCode(of: .run, $0) }
         let ended = run.record
         record(told ?? RecordableTurn(), also: operations + cancelChildren()) { [self] in
             shard.tellEnd(of: ended, address)
@@ -101,6 +102,22 @@ extension LiveActor {
         } catch {
             shard.logger.error("onFailure of \(address) failed: \(error)")
             return RecordableTurn()
+        }
+    }
+
+    /// Calls `onCancel`, whose turn commits with the end of the run.
+    private func reportCancellation() -> RecordableTurn? {
+        guard kind.handlesCancellation else { return nil }
+        let cancellation = RunCancellation(
+            requestedBy: run.record.steering.last { $0.command == "cancel" }?.by ?? "",
+            isRolledBack: run.record.failure != nil,
+            interruptedSteps: InterruptedSteps(in: run.history.entries).entries.map { "\($0.path)" })
+        do {
+            return try performTurn(.hook("onCancel")) { ((), try instance.cancel(cancellation, now: now)) }
+                .turn
+        } catch {
+            shard.logger.error("onCancel of \(address) failed: \(error)")
+            return nil
         }
     }
 
@@ -174,9 +191,11 @@ extension LiveActor {
     /// Tells the code of a branch how far it is.
     func showTime(at node: WorkflowCore.Node) {
         let branch = run.history.branch(of: node)
-        let time = run.history.passedAt(in: branch)
-        guard branch != .root else { return passedAt.store(time, ordering: .relaxed) }
-        branchTimes.withLock { $0[branch] = time }
+        let place = BranchPosition(
+            time: run.history.passedAt(in: branch), inputDigest: run.history.inputDigest(in: branch))
+        guard branch == .root else { return branchPositions.withLock { $0[branch] = place } }
+        passedAt.store(place.time, ordering: .relaxed)
+        passedInput.store(place.inputDigest.rawValue, ordering: .relaxed)
     }
 
     /// The run's code waits for something.
@@ -190,6 +209,7 @@ extension LiveActor {
     func waitBegan() {
         shard.noteChange(of: address)
         touch()
+        code.waitingSince = lastActivity
         arm()
         // A run that was woken after a crash and only waits has survived: that is recorded, so that it
         // neither counts as crashed nor is woken again by the next restart.
@@ -203,6 +223,7 @@ extension FailureRecord {
     init(describing error: any Error) {
         switch error {
         case let failure as StepFailure: self.init(type: "StepFailure", message: failure.description)
+        case let error as UnstorableResult: self.init(type: Self.unstorableResult, message: error.description)
         case let error as ActorError:
             self.init(
                 type: "ActorError", message: "\(error.code): \(error.message)", value: Self.value(of: error))

@@ -50,18 +50,27 @@ extension LiveActor {
             }
             record(turn, also: extra) { answer?() }
             afterRecord { resume(.success(.fresh(value.value))) }
-        } catch let error as ActorError where error.isOfState {
-            // To fail would lose what waits in the queues, and undo what was done; other code can go on.
-            stall(error.message)
-            resume(.failure(RunClosed()))
-        } catch let error as DatabaseError where error.reason == .unavailable {
-            stall(error.message)
-            resume(.failure(RunClosed()))
         } catch {
+            if let reason = Self.stallReason(for: error) {
+                stall(reason)
+                return resume(.failure(RunClosed()))
+            }
             let failure = failureRecord(of: error)
             record([entry(.turn(.failed(failure)), at: node)]) { [self] in
                 resume(.failure(turnFailure(failure, node)))
             }
+        }
+    }
+
+    /// Why an error of a turn or a commit turn stalls the run; nil if the error is thrown to the run's code.
+    ///
+    /// Failing would drop queued messages and roll back finished work for a cause that new code or a repair
+    /// can remove.
+    static func stallReason(for error: any Error) -> String? {
+        switch error {
+        case let error as ActorError where error.isOfState: error.message
+        case let error as DatabaseError where error.reason == .unavailable: error.message
+        default: nil
         }
     }
 

@@ -33,7 +33,7 @@ extension LiveActor {
         let wake = { [self] in
             record([entry(.sleep(until: until, done: true), at: node)]) { resume(.success(())) }
         }
-        if until <= now.rawValue { return wake() }
+        if until <= now.rawValue, recorded == nil || isAheadOfOtherEvents { return wake() }
         if recorded == nil { record([entry(.sleep(until: until, done: false), at: node)]) {} }
         wait(
             for: .sleep, at: node, until: until,

@@ -9,6 +9,7 @@ import WorkflowCore
 extension LiveActor {
     func startStep(_ request: StepRequest, _ continuation: StepContinuation) {
         guard let (node, recorded) = visit(.name(request.name), .step, in: request.scope) else {
+            keepRollback(ofInterrupted: request)
             return continuation.resume(throwing: RunClosed())
         }
         start(request, at: node, recorded, continuation)
@@ -20,12 +21,29 @@ extension LiveActor {
         _ continuation: StepContinuation
     ) {
         if let end = end(of: request, at: node, recorded) { return continuation.resume(with: end) }
+        if case .step(.uncommitted(let value, _), _, _, _) = recorded {
+            return repeatCommit(of: request, at: node, value, continuation)
+        }
         let (ticket, move) = run.open(
-            node, in: request.scope, request.retry, isRollback: request.isRollback, recorded: recorded,
-            isHeld: holdsSteps, at: now)
+            node, in: request.scope, request.retry, isRollback: request.isRollback,
+            compensatesFailure: request.compensatesFailure, recorded: recorded, isHeld: holdsSteps, at: now)
         let step = StepExecution(request, of: self, at: node, ticket, continuation)
         code.steps[ticket] = step
+        if case .step(_, let attempts, _, _) = recorded, attempts > 0 {
+            commit.add(addEarlyRollback(of: step))
+        }
         if let move { perform(move, of: step) }
+    }
+
+    /// Continues a step that stalled after its effect. Only the commit turn runs again.
+    private func repeatCommit(
+        of request: StepRequest, at node: WorkflowCore.Node, _ value: [UInt8],
+        _ continuation: StepContinuation
+    ) {
+        let ticket = run.reopenForCommit(node, in: request.scope, request.retry)
+        let step = StepExecution(request, of: self, at: node, ticket, continuation)
+        code.steps[ticket] = step
+        finish(step, value, .recorded(value))
     }
 
     /// How a step has ended in an earlier life; nil: it has not.
@@ -45,6 +63,7 @@ extension LiveActor {
                 keepRollback(of: node, request, nil)
                 failure = stepFailure(node, record, timedOut: timedOut, attempts, failures)
             case .uncommitted(let value, let record):
+                if record.isCommitPending { return nil }
                 keepRollback(of: node, request, .recorded(value))
                 failure = stepFailure(node, record, timedOut: false, attempts, failures)
             case .started, .retrying, .completed: return nil
@@ -73,7 +92,8 @@ extension LiveActor {
     private func perform(_ move: RunCore.StepMove, of step: StepExecution) {
         switch move {
         case .attempt: startAttempt(step)
-        case .attemptAfter(let entry): launch(step) { record([put(entry, at: step.node)], $0) }
+        case .attemptAfter(let entry):
+            launch(step) { record([put(entry, at: step.node)] + addEarlyRollback(of: step), $0) }
         case .wait(let entry):
             if let entry {
                 sayRetry(of: step)
@@ -89,6 +109,7 @@ extension LiveActor {
             commit.add(put(entry, at: step.node))
             stall(reason, isQuarantined: true)
         }
+        continueCatchUp()
     }
 
     // MARK: Before an attempt
@@ -119,15 +140,13 @@ extension LiveActor {
         touch()
         // Not here: users' code may keep the thread, and with it whoever has called.
         post { [self] in begin(step, number) }
+        continueCatchUp()
     }
 
     /// Lets the effect run, at once and on this thread, until it waits for something: most never do.
     private func begin(_ step: StepExecution, _ number: UInt64) {
         guard isRunning(step, number) else { return }
-        let attempt = StepAttempt(
-            run: run.record.life.stepName(runName, run.history.sequence(of: step.node)),
-            path: run.history.path(of: step.node), number: Int(clamping: number),
-            of: address)
+        let attempt = self.attempt(number, at: step.node)
         let (effect, before) = (step.request.effect, shard.settings.beforeEffect)
         step.beginning = number
         let task = shard.executor.admit(step) {
@@ -159,6 +178,14 @@ extension LiveActor {
         limit(step)
     }
 
+    /// Describes an attempt of the step or the compensation at a node.
+    func attempt(_ number: UInt64, at node: WorkflowCore.Node) -> StepAttempt {
+        let name = run.record.life.stepName(runName, run.history.sequence(of: node))
+        return StepAttempt(
+            run: run.history.inputDigest(ofStep: node).qualifying(name), path: run.history.path(of: node),
+            number: Int(clamping: number), of: address)
+    }
+
     /// Whether that attempt runs, and its outcome is wanted.
     func isRunning(_ step: StepExecution, _ number: UInt64) -> Bool {
         step.isRunning && step.attempt == number && !run.isClosed
@@ -187,36 +214,47 @@ extension LiveActor {
     }
 
     private func succeed(_ step: StepExecution, _ value: RecordedValue) {
-        let completed = StepState.completed(value: value.bytes)
-        guard let commitTurn = step.request.commit else {
-            guard let entry = end(step, completed) else { return }
-            if step.request.ephemeral {
-                commit.add(put(entry, at: step.node))
-                commit.add(addRollback(of: step, .fresh(value.value)))
-                return step.resume(.success(.fresh(value.value)))
-            }
-            guard step.request.rollback == nil else {
-                let operations = [put(entry, at: step.node)] + addRollback(of: step, .fresh(value.value))
-                return record(operations, .step(step, value: value.value))
-            }
-            return record([], noting: entry, .step(step, value: value.value))
+        guard step.request.commit == nil, step.request.rollback == nil, !step.request.ephemeral else {
+            return finish(step, value.bytes, .fresh(value.value))
         }
+        guard let entry = end(step, .completed(value: value.bytes)) else { return }
+        record([], noting: entry, .step(step, value: value.value))
+    }
+
+    /// Records the result of a step together with its commit turn and its compensation.
+    private func finish(_ step: StepExecution, _ bytes: [UInt8], _ result: OperationResult) {
         run.endAttempt(step.ticket)
-        do {
-            let (_, turn) = try performTurn(
-                .commit(step.request.name), others: 2 * value.bytes.count
-            ) {
-                ((), try commitTurn(value, now))
-            }
-            guard let entry = end(step, completed) else { return }
-            let operations = [put(entry, at: step.node)] + addRollback(of: step, .fresh(value.value))
-            record(turn, also: operations) {
-                step.resume(.success(.fresh(value.value)))
-            }
-        } catch {
-            // The effect has happened: doing it again would double it, and a run that fails undoes it.
-            fail(step, failureRecord(of: error), timedOut: false, after: value)
+        var turn = RecordableTurn()
+        if let commitTurn = step.request.commit {
+            do {
+                turn = try performTurn(.commit(step.request.name), others: 2 * bytes.count) {
+                    ((), try commitTurn(result, now))
+                }.turn
+            } catch { return commitFailed(step, error, bytes, result) }
         }
+        guard let entry = end(step, .completed(value: bytes)) else { return }
+        let operations = [put(entry, at: step.node)] + addRollback(of: step, result)
+        guard !step.request.ephemeral else {
+            commit.add(operations)
+            return step.resume(.success(result))
+        }
+        record(turn, also: operations) { step.resume(.success(result)) }
+    }
+
+    /// The effect has happened, so it is never repeated: the step keeps its result and stalls or fails.
+    private func commitFailed(
+        _ step: StepExecution, _ error: any Error, _ bytes: [UInt8], _ result: OperationResult
+    ) {
+        // The stored result does not fit its type. The run is about to stall, which ends the step.
+        if error is RunClosed { return }
+        guard let reason = Self.stallReason(for: error) else {
+            return fail(step, failureRecord(of: error), timedOut: false, after: (bytes, result))
+        }
+        let pending = FailureRecord(type: FailureRecord.commitPending, message: reason)
+        guard let entry = end(step, .uncommitted(value: bytes, pending)) else { return }
+        commit.add([put(entry, at: step.node)] + addRollback(of: step, result))
+        stall(reason)
+        step.resume(.failure(RunClosed()))
     }
 
     /// - Returns: what is recorded of its end; nil if nobody waits for it any more.
@@ -230,6 +268,7 @@ extension LiveActor {
     private func attemptFailed(_ step: StepExecution, _ error: any Error) {
         run.endAttempt(step.ticket)
         let failure = failureRecord(of: error)
+        step.unstoredResult = (error as? UnstorableResult).map { .fresh($0.value) }
         let advice = advice(of: error)
         let isFinal = advice == .never || !mayRetry(step, error)
         let delay: Duration? = if case .after(let delay) = advice { delay } else { nil }
@@ -263,7 +302,8 @@ extension LiveActor {
         step.givenUp = step.attempt
         let limit = step.request.timeout.map { "\($0)" } ?? ""
         failed(
-            step, FailureRecord(type: "TimedOut", message: "the attempt timed out after \(limit)"),
+            step,
+            FailureRecord(type: FailureRecord.timedOut, message: "the attempt timed out after \(limit)"),
             isTimeout: true)
         giveUp(step)
     }
@@ -301,13 +341,18 @@ extension LiveActor {
 
     private static let attemptsUntilSaid: UInt64 = 3
 
-    /// What runs is cut off in good order; the next record says so.
-    func interruptSteps() { commit.add(run.interrupt(at: now).map(TurnOperation.init)) }
+    /// Interrupts the steps that run. The next record says so.
+    /// - Parameter isFinal: the steps will not continue in a later execution.
+    func interruptSteps(isFinal: Bool = false) {
+        commit.add(run.interrupt(at: now, isFinal: isFinal).map(TurnOperation.init))
+        commit.add(run.removeNeedlessRollbacks(under: .root).map(TurnOperation.deleteEntry))
+    }
 
     /// The step ends without success; a replay throws the same again.
     /// - Parameter result: of the effect, if that has happened all the same.
     private func fail(
-        _ step: StepExecution, _ failure: FailureRecord, timedOut: Bool, after result: RecordedValue? = nil
+        _ step: StepExecution, _ failure: FailureRecord, timedOut: Bool,
+        after result: (bytes: [UInt8], value: OperationResult)? = nil
     ) {
         guard turn == nil else {
             return whenFree { [self] in fail(step, failure, timedOut: timedOut, after: result) }
@@ -320,8 +365,8 @@ extension LiveActor {
             state = .uncommitted(value: result.bytes, failure)
         }
         guard let progress = run.steps[step.ticket], let ended = end(step, state) else { return }
-        let isUndone = result != nil || step.request.rollsBackFailure
-        let undoing = isUndone ? addRollback(of: step, result.map { .fresh($0.value) }) : []
+        let value = result?.value ?? step.unstoredResult
+        let undoing = value != nil || step.request.rollsBackFailure ? addRollback(of: step, value) : []
         let path = run.history.path(of: step.node)
         let subject: RunFailure.Subject =
             step.request.isRollback
@@ -348,5 +393,10 @@ extension TurnOperation {
     /// Stores an entry of a run's history.
     init(_ entry: HistoryEntry) {
         self = .put(.history, id: TurnOperation.itemID(entry.sequence), entry.encoded())
+    }
+
+    /// Deletes an entry of a run's history.
+    static func deleteEntry(_ sequence: UInt64) -> TurnOperation {
+        .delete(.history, id: TurnOperation.itemID(sequence))
     }
 }

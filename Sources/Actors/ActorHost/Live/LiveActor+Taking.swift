@@ -39,6 +39,7 @@ extension LiveActor {
         // Taking messages and recording that is one commit (W31).
         let took = { [self] (messages: [TakenMessage]) in
             let gone = shard.settings.rules.contains(.takenWithRecord) ? messages : []
+            if shard.store.formatVersion >= .v3 { run.history.digest(messages, at: node) }
             record(
                 [entry(.next(deadline: deadline, taken: messages), at: node)]
                     + gone.map { .delete(.message, id: TurnOperation.itemID($0.number)) }
@@ -46,14 +47,17 @@ extension LiveActor {
             afterRecord { resume(.success((node, messages))) }
         }
         expireMessages(in: request.queues)
-        let messages = mailbox.take(from: request.queues, upTo: request.limit, at: now.rawValue)
+        let isOverdue = deadline ?? .max <= now.rawValue
+        // After downtime, the timeout may have been due before the message arrived.
+        let mayEnd = isAheadOfOtherEvents && (code.catchUp == nil || recorded == nil || !isOverdue)
+        let messages = mayEnd ? mailbox.take(from: request.queues, upTo: request.limit, at: now.rawValue) : []
         if !messages.isEmpty {
             return took(messages.map(TakenMessage.init))
         }
         let timeOut = { [self] in
             record([entry(.next(deadline: deadline, taken: []), at: node)]) { resume(.success((node, []))) }
         }
-        if let deadline, deadline <= now.rawValue { return timeOut() }
+        if isOverdue, mayEnd { return timeOut() }
         if recorded == nil, deadline != nil {
             record([entry(.next(deadline: deadline, taken: nil), at: node)]) {}
         }
@@ -67,11 +71,14 @@ extension LiveActor {
     }
 
     /// Gives waiting messages to the run, if it waits for such.
-    func offerMessages() {
+    /// - Parameter horizon: during a catch-up, the time up to which events are handled now.
+    func offerMessages(availableAt horizon: Timestamp? = nil) {
+        guard code.catchUp == nil || horizon != nil else { return continueCatchUp() }
         for (ticket, wait) in run.waits.sorted(by: { $0.key < $1.key }) {
             guard case .message(let queues, let limit) = wait.goal else { continue }
             expireMessages(in: queues)
-            let messages = mailbox.take(from: queues, upTo: limit, at: now.rawValue)
+            if let horizon, mailbox.firstAvailability(in: queues) ?? .max > horizon.rawValue { continue }
+            let messages = mailbox.take(from: queues, upTo: limit, at: (horizon ?? now).rawValue)
             if !messages.isEmpty { give(messages, to: ticket) }
         }
     }

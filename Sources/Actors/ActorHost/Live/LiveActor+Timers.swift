@@ -9,7 +9,7 @@ import WorkflowCore
 extension LiveActor {
     /// How long a waiting run's progress may stay in memory alone, in microseconds. It has a record of its
     /// own only if no other comes.
-    private static let pendingMax: UInt64 = 250_000
+    private static let pendingMax: UInt64 = 20_000
 
     var timerKey: Shard.TimerKey { Shard.TimerKey(partition: partition, actor: id) }
 
@@ -17,11 +17,12 @@ extension LiveActor {
     func arm() {
         var next = lastActivity &+ idleMicros
         if next < lastActivity { next = .max }
-        var deadline = min(nextEvent ?? .max, run.nextTimeout ?? .max)
+        continueCatchUp()
+        let due = code.catchUp?.deadline ?? min(nextEvent ?? .max, scheduleTimer?.rawValue ?? .max)
+        var deadline = min(due, run.nextTimeout ?? .max)
         for waiter in waiters { deadline = min(deadline, waiter.deadline ?? .max) }
         for action in actions.values { deadline = min(deadline, action.deadline) }
-        if !commit.isEmpty, run.isWaiting { deadline = min(deadline, lastActivity &+ Self.pendingMax) }
-        if let time = scheduleTimer { deadline = min(deadline, time.rawValue) }
+        if !commit.isEmpty, run.isWaiting { deadline = min(deadline, code.waitingSince &+ Self.pendingMax) }
         next = min(next, deadline)
         guard armed.map({ next < $0 }) ?? true else { return }
         armed = next
@@ -42,18 +43,8 @@ extension LiveActor {
         for ticket in run.overdueSteps(at: time) {
             if let step = code.steps[ticket], step.isRunning { attemptTimedOut(step) }
         }
-        offerMessages()
-        for ticket in run.dueWaits(at: time) where run.endWait(ticket) {
-            if let wait = code.waits.removeValue(forKey: ticket) {
-                wait.due()
-            } else if let step = code.steps[ticket] {
-                proceed(step)
-            }
-        }
-        if !commit.isEmpty, run.isWaiting, shard.reading.wall.rawValue >= lastActivity &+ Self.pendingMax {
-            record([]) {}
-        }
-        fireSchedule(time)
+        if shard.reading.wall.rawValue >= code.waitingSince &+ Self.pendingMax { recordProgress() }
+        if let horizon = horizon(at: time) { handleDueEvents(through: horizon) }
         // The action may have ended it.
         guard phase == .awake else { return }
         let isIdle = shard.reading.wall.rawValue >= lastActivity &+ idleMicros
@@ -63,5 +54,24 @@ extension LiveActor {
             if isIdle { touch() }
             arm()
         }
+    }
+
+    private func handleDueEvents(through time: Timestamp) {
+        offerMessages(availableAt: code.catchUp == nil ? nil : time)
+        for ticket in run.dueWaits(at: time) where run.endWait(ticket) {
+            if let wait = code.waits.removeValue(forKey: ticket) {
+                wait.due()
+            } else if let step = code.steps[ticket] {
+                proceed(step)
+            }
+        }
+        guard phase == .awake, scheduleTimer ?? time <= time else { return }
+        // The schedule book needs the real time to decide which times were missed.
+        fireSchedule(max(time, now))
+    }
+
+    /// Stores the progress of a waiting run, such as the start of a loop iteration, that has no record yet.
+    func recordProgress() {
+        if phase == .awake, turn == nil, !commit.isEmpty, run.isWaiting { record([]) {} }
     }
 }

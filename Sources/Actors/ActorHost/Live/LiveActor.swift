@@ -78,8 +78,9 @@ final class LiveActor: @unchecked Sendable {
     var previousEntries: [HistoryEntry]?
     /// How far the run's own code has come, for itself, which may look from another thread.
     let passedAt = Atomic<UInt64>(0)
+    let passedInput = Atomic<UInt64>(0)
     /// The same for branches of joins and races.
-    let branchTimes = Mutex<[WorkflowCore.Node: UInt64]>([:])
+    let branchPositions = Mutex<[WorkflowCore.Node: BranchPosition]>([:])
     /// Names the run in all the world; set before the run starts and constant from then on.
     private(set) var runName: [UInt8] = []
     var mailbox = MailboxCore()

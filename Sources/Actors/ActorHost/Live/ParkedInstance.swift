@@ -26,6 +26,7 @@ final class ParkedInstance: ActorInstance {
     }
 
     func fail(_ failure: RunFailure, now: Timestamp) -> TurnEffects { TurnEffects() }
+    func cancel(_ cancellation: RunCancellation, now: Timestamp) -> TurnEffects { TurnEffects() }
 
     func perform(
         _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?

@@ -20,6 +20,11 @@ struct RunCode {
     /// Something that is due has none, because a race was decided before its loser's code got there again.
     var lacksCompensations = false
 
+    /// Set while the code works through events that became due before this execution started.
+    var catchUp: CatchUp?
+    /// When the last wait began, in microseconds of the wall clock.
+    var waitingSince: UInt64 = 0
+
     /// Counts the times that the code was to begin again in this life.
     var replays = 0
     /// It begins again when the code that runs has ended.
@@ -37,6 +42,12 @@ struct RunCode {
         task = nil
         if steps.isEmpty { steps = [:] }
     }
+}
+
+/// The replay-safe values that the code of a branch reads without an operation.
+struct BranchPosition {
+    var time: UInt64
+    var inputDigest: InputDigest
 }
 
 /// What becomes of code that waits.

@@ -19,6 +19,8 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var beginning: UInt64 = 0
     /// Nobody waits for attempts up to this one any more.
     var givenUp: UInt64 = 0
+    /// The value of an effect that succeeded, if that value cannot be stored.
+    var unstoredResult: OperationResult?
 
     init(
         _ request: StepRequest, of actor: LiveActor, at node: WorkflowCore.Node, _ ticket: RunCore.Ticket,
@@ -52,6 +54,11 @@ extension StepExecution: Guest {
     func detached() { if beginning == attempt { actor.limit(self) } }
 
     func lost(_ loss: GuestLoss, isTurn: Bool) { actor.attemptLost(self, loss) }
+}
+
+extension StepRequest {
+    /// Whether the step's compensation is due from its first attempt on.
+    var compensatesFailure: Bool { rollsBackFailure && rollback != nil }
 }
 
 typealias StepContinuation = UnsafeContinuation<OperationResult, any Error>

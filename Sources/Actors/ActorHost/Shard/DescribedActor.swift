@@ -12,7 +12,10 @@ enum DescribedActor {
 
     func description(in shard: Shard) throws -> Payload {
         switch self {
-        case .live(let actor): return ActorDescription.of(actor)
+        case .live(let actor):
+            // A client that has seen the run waiting must find it at the same place after a crash.
+            actor.recordProgress()
+            return ActorDescription.of(actor)
         case .stored(let actor, let partition):
             return try shard.description(of: actor, in: partition)
         }
@@ -47,6 +50,7 @@ enum DescribedActor {
     func history(in shard: Shard, isPrevious: Bool = false) throws -> Payload {
         switch self {
         case .live(let actor):
+            actor.recordProgress()
             let life = isPrevious ? actor.run.record.life.ofPrevious : actor.run.record.life
             var entries = isPrevious ? actor.previousEntries : actor.run.history.entries
             // An actor whose run has ended wakes without its history.

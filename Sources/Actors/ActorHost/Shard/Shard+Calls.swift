@@ -5,6 +5,7 @@ import Identifiers
 import Logging
 import MailboxCore
 import PartitionStore
+import WorkflowCore
 
 /// Calls of asynchronous actions by other actors (W60, A11). Such an action takes its time, so the call is
 /// kept with the partition until it is answered; what follows in its stream does not wait. Another owner
@@ -34,8 +35,16 @@ extension Shard {
 
     private func perform(_ message: ActorMessage, _ place: MessagePlace) {
         guard case .call(let action, let input) = message.content else { return }
+        let child = action == ChildCall.action ? try? ChildCall.decode(input) : nil
+        var operation = ActorRequest.Operation(calling: action, input: Payload(input))
+        if let child {
+            guard let chosen = self.operation(for: child, message, in: place.log) else {
+                return end(message, place, .success(Self.childStarted))
+            }
+            operation = chosen
+        }
         let request = ActorRequest(
-            target: message.target, operation: .init(calling: action, input: Payload(input)),
+            target: message.target, operation: operation,
             identity: .key("\0call \(place.source.rawValue) \(place.number)"))
         // Who waits for a run may have said for how long.
         let isWait = action == ActorRequest.Operation.awaitRunAction
@@ -48,9 +57,34 @@ extension Shard {
             deadline: limit.map { ShardRequest.deadline(in: $0, from: reading.monotonic) },
             isKeptCall: true
         ) { [self] result in
-            executor.perform { self.end(message, place, result) }
+            let isSteered = child != nil && request.operation.isSteering
+            executor.perform {
+                self.end(message, place, isSteered ? result.map { _ in Self.childStarted } : result)
+            }
         }
+        work.parent = child?.parent
         handle(work)
+    }
+
+    private static let childStarted = ActorReply.output(Payload("true"))
+
+    /// The operation that a parent's call stands for; nil if this call has started the child already.
+    private func operation(
+        for call: ChildCall, _ message: ActorMessage, in log: OwnedPartition
+    ) -> ActorRequest.Operation? {
+        let sender = message.sender.description
+        guard case .start(let bytes) = call.request else {
+            return .steer(Steering(.cancel(undoing: true), by: sender))
+        }
+        let input = Payload(bytes) == .null ? nil : Payload(bytes)
+        // If the actor cannot be read, `getOrCreate` reports that.
+        let run =
+            live[message.target]?.run.record
+            ?? (try? store.actor(at: message.target, in: log.id)?.runRecord())
+        guard let parent = run?.parent else { return .getOrCreate(input: input) }
+        if parent == call.parent { return nil }
+        return call.parent.repeats(parent)
+            ? .steer(Steering(.restart(input: input), by: sender)) : .getOrCreate(input: input)
     }
 
     private func end(
@@ -81,6 +115,10 @@ extension Shard {
                 answer(message, at: place, result),
             ], in: place.log)
     }
+}
+
+extension ActorRequest.Operation {
+    fileprivate var isSteering: Bool { if case .steer = self { true } else { false } }
 }
 
 extension MessagePlace {

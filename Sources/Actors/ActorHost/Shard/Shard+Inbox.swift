@@ -101,7 +101,8 @@ extension Shard {
             guard kind.queues[queue] != nil else {
                 throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
             }
-        case .call(let action, _) where ActorRequest.Operation.isForRuns(action):
+        case .call(let action, _)
+        where ActorRequest.Operation.isForRuns(action) || action == ChildCall.action:
             begin(message, place)
             return .performed
         case .call(let action, _):

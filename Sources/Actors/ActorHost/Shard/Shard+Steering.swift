@@ -1,3 +1,4 @@
+import Apus
 import ClientProtocol
 import Identifiers
 import PartitionStore
@@ -9,7 +10,7 @@ extension Shard {
     func steer(_ request: ShardRequest, _ steering: Steering) throws {
         let address = request.request.target
         // In memory, or about to leave it, which `handle` waits for.
-        if let actor = live[address] { return actor.steer(steering, request) }
+        if let actor = live[address] { return steer(actor, steering, request) }
         guard let log = partitions[request.partition] else { throw ActorError.notOwner }
         let kind = try kind(address)
         let found = try store.actor(at: address, in: request.partition)
@@ -24,8 +25,43 @@ extension Shard {
             add(created: actor, replacing: tombstone)
             return actor.steer(steering, request)
         }
+        if try needsCode(steering.command, stored, kind) {
+            return steer(try activate(stored, in: log), steering, request)
+        }
         // It is steered without its code, and woken afterwards if it is to run.
         let hold = LiveActor.parking(by: steering, at: now(in: log.id))
         try activate(stored, in: log, holding: hold).steer(steering, request)
+    }
+
+    private func steer(_ actor: LiveActor, _ steering: Steering, _ request: ShardRequest) {
+        // Waking may have ended the actor.
+        guard actor.phase != .departing else { return actor.park(request) }
+        guard steering.command.abandonsSteps, actor.hasUnrecordedSteps else {
+            return actor.steer(steering, request)
+        }
+        actor.park(request)
+        actor.code.catchUp?.hasWaitingCommands = true
+        actor.arm()
+    }
+
+    /// Whether a command must wake the actor: to find the steps that a crash interrupted, or for `onCancel`.
+    private func needsCode(
+        _ command: Steering.Command, _ stored: StoredActor, _ kind: any ActorKindDefinition
+    ) throws -> Bool {
+        guard command.abandonsSteps, let run = try stored.runRecord(), run.parking == nil,
+            !run.status.hasEnded
+        else { return false }
+        if case .cancel = command, kind.handlesCancellation { return true }
+        return WakeTime(stored: stored.wakeAt) == .interrupted
+    }
+}
+
+extension Steering.Command {
+    /// Whether the command, or the one that it previews, ends running steps without their outcome.
+    fileprivate var abandonsSteps: Bool {
+        switch self {
+        case .cancel, .rewind, .restart: true
+        default: false
+        }
     }
 }

@@ -1,6 +1,7 @@
 import ClientProtocol
 import Identifiers
 import TimeAndChance
+import WorkflowCore
 
 /// A client's request on its way through a shard. It is answered once, whatever becomes of those who would
 /// answer it.
@@ -20,6 +21,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var place: Int?
     /// When the action was to come by a schedule of its actor; nil: somebody asks for it.
     var scheduledAt: Timestamp?
+    /// The parent run that starts or cancels the actor's run with this request.
+    var parent: ParentLink?
 
     init(
         token: RequestToken, request: ActorRequest, partition: PartitionID, deadline: UInt64?,

@@ -3,17 +3,40 @@ extension RunCore {
     /// More could not be told in one record of the run.
     public static let childrenMax = 1_000
 
+    /// Registers a child before the call that starts it is sent, so that a cancellation cannot miss it.
+    public mutating func expect(child: String) {
+        guard !record.startingChildren.contains(child) else { return }
+        record.startingChildren.append(child)
+        isChanged = true
+    }
+
+    /// The call that starts a child has ended without starting it.
+    public mutating func stopExpecting(child: String) {
+        guard let place = record.startingChildren.firstIndex(of: child) else { return }
+        record.startingChildren.remove(at: place)
+        isChanged = true
+    }
+
+    /// Registers a child that this run has started.
     /// - Returns: false if there are too many.
     public mutating func adopt(child: String) -> Bool {
+        guard hasRoom(for: child) else { return false }
+        stopExpecting(child: child)
         guard !record.children.contains(child) else { return true }
-        guard record.children.count < Self.childrenMax else { return false }
         record.children.append(child)
         isChanged = true
         return true
     }
 
+    /// Whether the run can register a child without exceeding `childrenMax`.
+    public func hasRoom(for child: String) -> Bool {
+        record.children.count + record.startingChildren.count < Self.childrenMax
+            || record.children.contains(child) || record.startingChildren.contains(child)
+    }
+
     /// The child has ended by itself.
     public mutating func forget(child: String) {
+        stopExpecting(child: child)
         guard let place = record.children.firstIndex(of: child) else { return }
         record.children.remove(at: place)
         isChanged = true
@@ -21,4 +44,15 @@ extension RunCore {
 
     /// The children that are to be cancelled because the run has ended.
     public mutating func takeChildren() -> [String] { exchange(&record.children, with: []) }
+
+    /// The actors that are to be cancelled if this run turns out to have started them.
+    public mutating func takeStartingChildren() -> [String] { exchange(&record.startingChildren, with: []) }
+
+    /// Records which operation of another run started this one.
+    /// - Parameter isNew: the operation creates the actor, and so it names the run. The child then keeps its
+    ///   idempotency keys if the parent starts it again after a restore.
+    public mutating func link(to parent: ParentLink, isNew: Bool) {
+        (record.parent, isChanged) = (parent, true)
+        if isNew { record.life.origin = parent.execution }
+    }
 }

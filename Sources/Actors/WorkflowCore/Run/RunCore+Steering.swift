@@ -4,6 +4,9 @@ extension RunCore {
     public enum Command: Hashable, Sendable {
         case pause, resume, rewind, restart
         case cancel(undoing: Bool)
+        /// A cancellation by another run. Nobody can repeat it, so a stalled run accepts it and rolls back
+        /// as soon as its code can.
+        case cancelByRun(undoing: Bool)
     }
 
     /// What becomes of a command.
@@ -30,6 +33,10 @@ extension RunCore {
                 "the run has reached the limit of \(RunLife.rewindsMax) rewinds; restart it instead")
         case .pause, .rewind, .restart: return onlyAttempt.map { .notNow(step: $0) } ?? .perform
         case .cancel(let undoing): return verdictOnCancel(undoing: undoing)
+        case .cancelByRun(let undoing):
+            let verdict = verdictOnCancel(undoing: undoing)
+            if case .impossible = verdict { return .undoFirst }
+            return verdict
         }
     }
 
@@ -37,7 +44,9 @@ extension RunCore {
         let status = record.status
         guard !status.hasEnded else { return .nothingToDo("the run is already \(status.name)") }
         // A run that stands still in the middle of its undoing can at least be ended.
-        if let failure = unwinding ?? record.failure, undoing || !status.standsStill {
+        if record.pendingCommand == nil, let failure = unwinding ?? record.failure,
+            undoing || !status.standsStill
+        {
             let cause = failure.isCancellation ? "was cancelled" : "has failed"
             return .nothingToDo("the run \(cause) and is already being rolled back")
         }

@@ -34,17 +34,27 @@ extension RunCore {
     ///   - recorded: what the history has of it.
     ///   - isHeld: see `proceed`.
     public mutating func open(
-        _ node: Node, in scope: Node, _ retry: RetryPolicy, isRollback: Bool, recorded: HistoryOperation?,
-        isHeld: Bool, at time: Timestamp
+        _ node: Node, in scope: Node, _ retry: RetryPolicy, isRollback: Bool,
+        compensatesFailure: Bool = false, recorded: HistoryOperation?, isHeld: Bool, at time: Timestamp
     ) -> (ticket: Ticket, move: StepMove?) {
         let ticket = newTicket()
-        let step = StepProgress(at: node, in: scope, retry, isRollback: isRollback, recorded: recorded)
+        let step = StepProgress(
+            at: node, in: scope, retry, isRollback: isRollback, compensatesFailure: compensatesFailure,
+            recorded: recorded)
         steps[ticket] = step
         // Nearly all steps: nothing of them is recorded.
-        if !isHeld, step.attempts == 0, !step.isOnlyAttempt, history.crashes(at: scope) == 0 {
+        if !isHeld, step.attempts == 0, !step.recordsStart, history.crashes(at: scope) == 0 {
             return (ticket, .attempt)
         }
         return (ticket, proceed(ticket, isHeld: isHeld, at: time))
+    }
+
+    /// Reopens a step whose effect has succeeded and whose commit turn is pending. No attempt begins.
+    public mutating func reopenForCommit(_ node: Node, in scope: Node, _ retry: RetryPolicy) -> Ticket {
+        let ticket = newTicket()
+        steps[ticket] = StepProgress(
+            at: node, in: scope, retry, isRollback: false, recorded: history.recorded(at: node))
+        return ticket
     }
 
     /// Goes on with a step that is open, or whose wait is over.
@@ -72,8 +82,8 @@ extension RunCore {
             steps[ticket] = step
             return .hold(step.hasUnrecordedCrash ? noteRetry(step, as: ticket, at: time) : nil)
         }
-        if step.isOnlyAttempt {
-            // An effect that must not be tried twice begins only after it is durable that it does.
+        if step.recordsStart {
+            // Such an effect must not run twice, or must be compensated even if the process ends under it.
             step.startedAt = time.rawValue
             step.phase = .committing
             steps[ticket] = step
@@ -223,35 +233,79 @@ extension RunCore {
 
     // MARK: Interruptions
 
-    /// The process stops in good order, or hands the partition over: what runs is cut off, which is no fault
-    /// of the step, but the outside world may have seen the attempt (W11). The history says already that a
-    /// step's only attempt has begun; that is taken back if it has not.
+    /// Interrupts all steps, because the run's code is about to be closed. An interruption uses no retry, but
+    /// the external service may have received the attempt (W11).
+    /// - Parameter isFinal: the steps will not continue in a later execution.
     /// - Returns: the entries to store.
-    public mutating func interrupt(at time: Timestamp) -> [HistoryEntry] {
+    public mutating func interrupt(at time: Timestamp, isFinal: Bool = false) -> [HistoryEntry] {
         guard !isClosed else { return [] }
         let isCrashUncounted = history.hasUncountedCrash && !isEverywhere
-        var entries: [HistoryEntry] = []
-        for (ticket, step) in steps.sorted(by: { $0.key < $1.key }) {
-            var step = step
-            switch step.phase {
-            case .running where !step.isOnlyAttempt:
-                step.interruptions += 1
-                step.note(
-                    FailureRecord(
-                        type: "Interrupted",
-                        message: "the node abandoned attempt \(step.attempts); its outcome is unknown"),
-                    at: time)
-            case .held, .committing:
-                guard case .step(.started, _, _, _)? = history.recorded(at: step.node) else { continue }
-                step.startedAt = 0
-            default: continue
-            }
-            entries.append(noteRetry(step, as: ticket, at: time))
-        }
+        let entries = interruptSteps(under: .root, at: time, isFinal: isFinal)
         // The steps that the code has not got back to count it in the run's next life (W13).
         let crashes = isCrashUncounted ? max(1, record.crashWakes) : 0
         if crashes != record.crashWakes { (record.crashWakes, isChanged) = (crashes, true) }
         return entries
+    }
+
+    /// Interrupts the steps in a scope, such as the losing branches of a race.
+    /// - Returns: the entries to store.
+    public mutating func interruptSteps(
+        under scope: Node, at time: Timestamp, isFinal: Bool
+    ) -> [HistoryEntry] {
+        tickets(under: scope).compactMap { ticket in
+            guard let step = steps[ticket], let operation = interruption(of: step, at: time, isFinal)
+            else { return nil }
+            return note(operation, at: step.node, time)
+        }
+    }
+
+    /// The history as it would be after a final interruption of all steps.
+    public func entriesIfInterrupted(at time: Timestamp) -> [HistoryEntry] {
+        var history = history
+        for step in tickets(under: .root).compactMap({ steps[$0] }) {
+            guard let operation = interruption(of: step, at: time, true) else { continue }
+            _ = history.record(operation, at: step.node, time: time.rawValue)
+        }
+        return history.entries
+    }
+
+    /// Removes the compensations of interrupted steps whose effect never began.
+    /// - Returns: the sequence numbers of the entries to delete.
+    public mutating func removeNeedlessRollbacks(under scope: Node) -> [UInt64] {
+        tickets(under: scope).flatMap { ticket -> [UInt64] in
+            guard let node = steps[ticket]?.node,
+                case .step(.retrying, attempts: 0, _, _)? = history.recorded(at: node),
+                let rollback = history.rollback(of: node)
+            else { return [] }
+            return history.removeRollback(rollback)
+        }
+    }
+
+    private func tickets(under scope: Node) -> [Ticket] {
+        steps.filter { history.isUnder($0.value.scope.index, scope.index) }.keys.sorted()
+    }
+
+    /// The record of an interrupted step; nil if its stored entry is still correct.
+    private func interruption(
+        of step: StepProgress, at time: Timestamp, _ isFinal: Bool
+    ) -> HistoryOperation? {
+        var step = step
+        switch step.phase {
+        case .running where isFinal || !step.isOnlyAttempt:
+            step.note(
+                FailureRecord(
+                    type: FailureRecord.interrupted,
+                    message: "the node abandoned attempt \(step.attempts); its outcome is unknown"),
+                at: time)
+            if step.isOnlyAttempt { return step.operation(.started) }
+            step.interruptions += 1
+        case .held, .committing:
+            // The history says that an attempt has begun, but the effect did not run.
+            guard case .step(.started, _, _, _)? = history.recorded(at: step.node) else { return nil }
+            step.startedAt = 0
+        default: return nil
+        }
+        return step.operation(.retrying(at: time.rawValue, interruptions: step.interruptions))
     }
 
     /// How many attempts run.

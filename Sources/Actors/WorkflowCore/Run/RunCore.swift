@@ -156,9 +156,10 @@ public struct RunCore: ~Copyable, Sendable {
         return true
     }
 
-    /// The waits that are over at a time, in their order.
+    /// The waits that are over at a time, in the order of their deadlines.
     public func dueWaits(at time: Timestamp) -> [Ticket] {
-        waits.filter { ($0.value.deadline ?? .max) <= time.rawValue }.keys.sorted()
+        waits.filter { ($0.value.deadline ?? .max) <= time.rawValue }
+            .sorted { ($0.value.deadline ?? 0, $0.key) < ($1.value.deadline ?? 0, $1.key) }.map(\.key)
     }
 
     /// When a wait ends by itself, or may take a message that it may not take yet.
@@ -329,7 +330,19 @@ extension RunCore {
         let failure = FailureRecord(type: FailureRecord.cancellation, message: why)
         turn(to: .rollingBack, at: time, failure: failure)
         // What goes on from here is another operation than the one under which a process may have ended.
-        record.crashWakes = 0
+        (record.crashWakes, record.pendingCommand) = (0, nil)
+    }
+
+    /// Postpones a rewind or a restart: the code replays the history to compensate the interrupted steps.
+    public mutating func postpone(_ command: PendingCommand, _ why: String, at time: Timestamp) {
+        turn(to: .rollingBack, at: time, failure: FailureRecord(type: command.name, message: why))
+        (record.crashWakes, record.pendingCommand) = (0, command)
+    }
+
+    /// Sets the digest of the run's input, before the run has a history.
+    public mutating func digest(input: [UInt8]) {
+        record.inputDigest = InputDigest.empty.adding(input)
+        history = record.emptyCore
     }
 
     /// The run goes on with a history that was changed for it.
@@ -344,7 +357,7 @@ extension RunCore {
     /// The run goes back: what it does from here on has other idempotency keys. `apply` changes its history.
     public mutating func noteRewind() {
         record.life.rewind(to: history.nextSequence)
-        (record.failure, record.crashWakes) = (nil, 0)
+        (record.failure, record.crashWakes, record.pendingCommand) = (nil, 0, nil)
     }
 
     /// The run begins anew, as another one.
@@ -354,7 +367,7 @@ extension RunCore {
         record.life.restart(after: record, at: time.rawValue, from: history.nextSequence)
         unwinding = nil
         turn(to: .running, at: time)
-        (record.startedAt, record.crashWakes) = (time.rawValue, 0)
+        (record.startedAt, record.crashWakes, record.pendingCommand) = (time.rawValue, 0, nil)
         restore([])
         return before
     }

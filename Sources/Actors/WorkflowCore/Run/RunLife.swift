@@ -24,7 +24,8 @@ public struct RunLife: Hashable, Sendable {
     public private(set) var previous: Previous?
     /// Each time that the run went back: the number of its first entry from then on.
     public private(set) var rewinds: [UInt64] = []
-    /// The actor's identifier before it was destroyed and restored; it still names the run (W8, W11).
+    /// Names the run instead of the actor's identifier (W8, W11): the identifier before the actor was
+    /// destroyed and restored, or a hash of the operation that started it as a child.
     public var origin: UInt64?
 
     public init() {}

@@ -25,8 +25,8 @@ public enum RunStatus: UInt8, Sendable, CaseIterable {
 
 /// What is stored of a run as a whole, beside its history.
 public struct RunRecord: Hashable, Sendable {
-    /// The format that holds `life.origin`. A record is written in the oldest version that can hold it.
-    public static let version: UInt8 = 6
+    /// The newest version. A record is written in the oldest version that can hold it.
+    public static let version: UInt8 = 7
     public static let outputBytesMax = 256 << 10
 
     public var status: RunStatus
@@ -52,7 +52,13 @@ public struct RunRecord: Hashable, Sendable {
     public var output: [UInt8]?
     /// The actors whose runs are to end with this one.
     public var children: [String] = []
+    /// Actors that the run has asked to start as such children. Each may turn out to exist already.
+    public var startingChildren: [String] = []
     private static let childrenMax = 10_000
+    /// The operation of another run that started this one.
+    public var parent: ParentLink?
+    public var inputDigest = InputDigest.empty
+    public var pendingCommand: PendingCommand?
 
     public init(
         status: RunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -72,13 +78,18 @@ public struct RunRecord: Hashable, Sendable {
     }
 
     /// The history of the run, without its entries.
-    public var emptyCore: WorkflowCore { WorkflowCore(startedAt: startedAt, from: life.nextSequence) }
+    public var emptyCore: WorkflowCore {
+        WorkflowCore(startedAt: startedAt, from: life.nextSequence, input: inputDigest)
+    }
 
     public func encoded() -> [UInt8] {
         var version: UInt8 = !steering.isEmpty ? 3 : parking != nil || !strikes.isEmpty ? 2 : 1
         if life != RunLife() { version = 4 }
         if output != nil || !children.isEmpty { version = 5 }
         if life.origin != nil { version = 6 }
+        if inputDigest != .empty || parent != nil || pendingCommand != nil || !startingChildren.isEmpty {
+            version = 7
+        }
         var writer = ByteWriter(capacity: 48)
         writer.byte(version)
         writer.byte(status.rawValue)
@@ -100,7 +111,14 @@ public struct RunRecord: Hashable, Sendable {
         writer.optional(output) { $0.blob($1) }
         writer.varint(children.count)
         for child in children { writer.string(child) }
-        if let origin = life.origin { writer.varint(origin) }
+        if version == 6, let origin = life.origin { writer.varint(origin) }
+        guard version > 6 else { return writer.bytes }
+        writer.optional(life.origin) { $0.varint($1) }
+        writer.fixed(inputDigest.rawValue)
+        writer.optional(parent) { $1.write(to: &$0) }
+        writer.optional(pendingCommand) { $1.write(to: &$0) }
+        writer.varint(startingChildren.count)
+        for child in startingChildren { writer.string(child) }
         return writer.bytes
     }
 
@@ -142,12 +160,23 @@ public struct RunRecord: Hashable, Sendable {
                 children.append(try reader.string())
             }
         }
-        if version > 5 { life.origin = try reader.varint() }
-        try reader.finish()
+        if version == 6 { life.origin = try reader.varint() }
         var record = RunRecord(
             status: status, since: since, detail: detail, failure: failure, crashWakes: crashWakes,
             startedAt: startedAt, parking: parking, strikes: strikes, steering: steering)
         (record.life, record.output, record.children) = (life, output, children)
+        if version > 6 { try record.readVersion7(&reader) }
+        try reader.finish()
         return record
+    }
+
+    private mutating func readVersion7(_ reader: inout ByteReader) throws(WireError) {
+        life.origin = try reader.optional { reader throws(WireError) in try reader.varint() }
+        inputDigest = InputDigest(rawValue: try reader.fixed())
+        parent = try reader.optional { reader throws(WireError) in try ParentLink(from: &reader) }
+        pendingCommand = try reader.optional { reader throws(WireError) in try PendingCommand.read(&reader) }
+        for _ in 0..<(try reader.count("children", limit: Self.childrenMax)) {
+            startingChildren.append(try reader.string())
+        }
     }
 }

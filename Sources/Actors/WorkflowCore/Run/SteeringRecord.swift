@@ -61,7 +61,7 @@ extension RunRecord {
     ) -> RunRecord {
         var next = self
         (next.status, next.since, next.detail, next.failure) = (status, since, detail, failure)
-        if status.hasEnded { next.crashWakes = 0 }
+        if status.hasEnded { (next.crashWakes, next.pendingCommand) = (0, nil) }
         if status != .completed { next.output = nil }
         return next
     }

@@ -17,6 +17,8 @@ public struct StepProgress: Hashable, Sendable {
     public let scope: WorkflowCore.Node
     public let retry: RetryPolicy
     public let isRollback: Bool
+    /// Whether its compensation is due from the first attempt on, regardless of the outcome.
+    let compensatesFailure: Bool
     /// Every try so far, the running one included.
     public internal(set) var attempts: UInt64 = 0
     /// Those of them that use up no retry: the end of a process or a change of owner cut them off, or a
@@ -38,14 +40,17 @@ public struct StepProgress: Hashable, Sendable {
     /// - Parameter recorded: what the history has of it.
     init(
         at node: WorkflowCore.Node, in scope: WorkflowCore.Node, _ retry: RetryPolicy, isRollback: Bool,
-        recorded: HistoryOperation?
+        compensatesFailure: Bool = false, recorded: HistoryOperation?
     ) {
+        self.compensatesFailure = compensatesFailure
         (self.node, self.scope, self.retry, self.isRollback) = (node, scope, retry, isRollback)
         switch recorded {
         case .step(let state, let attempts, let failures, let startedAt),
             .rollback(let state, let attempts, let failures, let startedAt):
             (self.attempts, self.failures, self.startedAt) = (attempts, failures, startedAt)
             if case .retrying(let time, let cutOff) = state { (retryAt, interruptions) = (time, cutOff) }
+            // If the step can be retried, the crash that interrupted this attempt counts it.
+            if state == .started, !isOnlyAttempt { self.attempts -= min(1, attempts) }
         default: break
         }
     }
@@ -55,6 +60,9 @@ public struct StepProgress: Hashable, Sendable {
     var isExhausted: Bool { retry.isExhausted(after: countedAttempts) }
     /// Whether it may be tried only once, whatever becomes of that.
     public var isOnlyAttempt: Bool { retry.retries == 0 }
+
+    /// Whether the start of the next attempt must be durable before the effect runs.
+    var recordsStart: Bool { isOnlyAttempt || compensatesFailure && attempts == 0 }
 
     /// What is recorded of it.
     func operation(_ state: StepState, attempts: UInt64? = nil) -> HistoryOperation {

@@ -111,6 +111,8 @@ package struct EntryDocument: Hashable, Sendable, Decodable {
     package var startedAt: Instant?
     package var attempts: Int?
     package var idempotencyKey: String?
+    /// "unknown" if the last attempt of a step may have had its effect without a stored result.
+    package var outcome: String?
     package var value: JSONValue?
     package var retryAt: Instant?
     package var failure: FailureDocument?

@@ -141,6 +141,9 @@ package struct RunText: Sendable {
             let winner = entry.branches?.first { $0.status == "completed" }
             return winner.map { "\($0.name) \(Phrases.brief($0.value))" } ?? ""
         default:
+            if entry.outcome == "unknown", let key = entry.idempotencyKey {
+                return "outcome unknown, idempotency key \(key)"
+            }
             if let retry = entry.retryAt { return "next attempt \(Phrases.until(retry, now))" }
             return Phrases.brief(entry.value)
         }

@@ -240,7 +240,7 @@ struct CommittedState {
 
     private mutating func note(_ entry: HistoryEntry, _ turn: DecodedTurn, _ address: ActorAddress?) {
         guard case .step(let state, _, _, _) = entry.operation, let address else { return }
-        let key = ActorHost.idempotencyKey(of: entry.path, actor: address, id: turn.subject, in: identity)
+        let key = ActorHost.idempotencyKey(of: entry, actor: address, id: turn.subject, in: identity)
         var fact = StepFact(partition: turn.partition, epoch: turn.epoch, isDone: false)
         switch state {
         case .completed, .failed, .uncommitted: fact.isDone = true

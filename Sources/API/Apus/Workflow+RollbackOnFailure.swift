@@ -1,0 +1,112 @@
+import WorkflowCore
+
+/// Steps with a result or a commit turn that are compensated even if their outcome is unknown (W54).
+extension Workflow {
+    /// Performs an effect whose compensation can run even if the step has no result.
+    ///
+    /// ```swift
+    /// let receipt = try await workflow.step("charge", rollbackOnFailure: true) {
+    ///     try await payments.charge(order)
+    /// } rollback: { receipt in
+    ///     try await payments.refund(order, receipt: receipt)
+    /// }
+    /// ```
+    /// With `rollbackOnFailure`, the step is also compensated if it fails or is interrupted. `rollback` then
+    /// receives nil instead of the result.
+    @discardableResult
+    public mutating func step<Value: Codable & Sendable>(
+        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), ephemeral: Bool = false, rollbackOnFailure: Bool,
+        _ effect: @escaping @Sendable () async throws -> Value,
+        rollback: @escaping @Sendable (Value?) async throws -> Void
+    ) async throws -> Value {
+        let result = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
+                ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
+                rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure))
+        return try record(of: name).value(of: result, as: Value.self)
+    }
+
+    /// The same, for an effect that receives its attempt.
+    @discardableResult
+    public mutating func step<Value: Codable & Sendable>(
+        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), ephemeral: Bool = false, rollbackOnFailure: Bool,
+        _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
+        rollback: @escaping @Sendable (Value?) async throws -> Void
+    ) async throws -> Value {
+        try await step(
+            name, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, rollback: rollback)
+    }
+
+    /// Performs an effect and commits its result; the compensation can run even without a result.
+    @discardableResult
+    public mutating func step<Value: Codable & Sendable>(
+        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ effect: @escaping @Sendable () async throws -> Value,
+        commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
+        rollback: @escaping @Sendable (Value?) async throws -> Void
+    ) async throws -> Value {
+        let result = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
+                ephemeral: false, effect: Self.recording(effect), commit: committing(commit, of: name),
+                rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure))
+        return try record(of: name).value(of: result, as: Value.self)
+    }
+
+    /// The same, for an effect that receives its attempt.
+    @discardableResult
+    public mutating func step<Value: Codable & Sendable>(
+        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
+        commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
+        rollback: @escaping @Sendable (Value?) async throws -> Void
+    ) async throws -> Value {
+        try await step(
+            name, retry: retry, retryIf: retryIf, timeout: timeout,
+            rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,
+            rollback: rollback)
+    }
+
+    /// Performs an effect and its commit turn; the compensation can run even if the step fails.
+    public mutating func step(
+        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ effect: @escaping @Sendable () async throws -> Void,
+        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
+        rollback: @escaping @Sendable () async throws -> Void
+    ) async throws {
+        _ = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
+                ephemeral: false, effect: Self.recording(effect), commit: committing(commit),
+                rollback: Self.undoing(rollback), rollsBackFailure: rollbackOnFailure))
+    }
+
+    /// The same, for an effect that receives its attempt.
+    public mutating func step(
+        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
+        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
+        rollback: @escaping @Sendable () async throws -> Void
+    ) async throws {
+        try await step(
+            name, retry: retry, retryIf: retryIf, timeout: timeout,
+            rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,
+            rollback: rollback)
+    }
+
+    private func compensating<Value: Codable & Sendable>(
+        _ rollback: @escaping @Sendable (Value?) async throws -> Void, of name: String
+    ) -> @Sendable (OperationResult?) async throws -> Void {
+        // The step's scope may have ended when it is compensated.
+        let record = RecordReader(driver: driver, scope: .root, path: path, name: name)
+        return { result in try await rollback(try result.map { try record.value(of: $0, as: Value.self) }) }
+    }
+}

@@ -1,0 +1,214 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Foundation
+import Testing
+import WorkflowTrials
+
+/// Every effect that began is in the history, and is compensated if its step asks for that.
+@Suite("Interrupted steps")
+struct InterruptedStepTests {
+    /// The first key under which the effect runs never gets a response.
+    private static func charge(_ workflow: inout Workflow<LabActor>, _ log: EffectLog) async throws {
+        try await workflow.step("charge", timeout: nil, rollbackOnFailure: true) { attempt -> Int in
+            log.note("charge")
+            if log.entries.first(where: { $0.name == "charge" })?.idempotencyKey == attempt.idempotencyKey {
+                try await Task.sleep(for: .seconds(3_600))
+            }
+            return 7
+        } rollback: { receipt in
+            log.note("refund \(receipt.map(String.init) ?? "unknown")")
+        }
+    }
+
+    private static let order: LabActor.Script = { workflow, log in
+        try await workflow.step("reserve") {
+            log.note("reserve")
+        } rollback: {
+            log.note("release")
+        }
+        try await charge(&workflow, log)
+    }
+
+    private func startCharging(_ node: TrialNode<Lab>) async throws {
+        try await node.create()
+        try await node.until("the charge begins") {
+            _ = try await node.describe("lab", "a")
+            return node.effects.names.contains("charge")
+        }
+    }
+
+    private func outcome(of command: Steering.Command, _ node: TrialNode<Lab>) async throws -> String {
+        guard case .output(let output) = try await node.perform("lab", "a", .steer(Steering(command))) else {
+            return ""
+        }
+        return SteeringOutcome(output)?.detail ?? ""
+    }
+
+    private func unknownSteps(_ node: TrialNode<Lab>) async throws -> [String] {
+        let history = try JSONSerialization.jsonObject(with: Data(try await node.history("lab", "a").utf8))
+        let entries = (history as? [String: Any])?["entries"] as? [[String: Any]] ?? []
+        let keys = node.effects.entries.map(\.idempotencyKey)
+        return entries.filter {
+            $0["outcome"] as? String == "unknown" && keys.contains($0["idempotencyKey"] as? String ?? "")
+        }.compactMap { $0["path"] as? String }
+    }
+
+    @Test("W54: a cancellation compensates the interrupted step first", arguments: [true, false])
+    func cancel(undoing: Bool) async throws {
+        let (seen, _) = try await inAllWays(Self.order) { node -> [[String]] in
+            try await startCharging(node)
+            let detail = try await outcome(of: .cancel(undoing: undoing), node)
+            #expect(detail.contains("outcome unknown: \"charge\""))
+            return [[try await node.end()], node.effects.distinctNames, try await unknownSteps(node)]
+        }
+        let undone = undoing ? ["refund unknown", "release"] : []
+        #expect(seen == [["cancelled"], ["reserve", "charge"] + undone, ["charge"]])
+    }
+
+    @Test(
+        "W54 W81: a rewind and a restart compensate the interrupted step, and no other",
+        arguments: [Steering.Command.rewind(step: "charge"), .rewind(step: "reserve"), .restart()])
+    func rewindAndRestart(command: Steering.Command) async throws {
+        let (seen, _) = try await inAllWays(Self.order) { node -> [String] in
+            try await startCharging(node)
+            let key = node.effects.entries.first { $0.name == "charge" }?.idempotencyKey ?? "none"
+            #expect(try await outcome(of: command, node).contains(key))
+            let status = try await node.end()
+            #expect(try await node.history("lab", "a").contains(key))
+            var keys: Set<String> = []
+            let effects = node.effects.entries.filter { keys.insert($0.idempotencyKey).inserted }
+            return [status] + effects.map(\.name).filter { $0 != "reserve" }
+        }
+        #expect(seen == ["completed", "charge", "refund unknown", "charge"])
+    }
+
+    @Test("W81: a preview lists the running step and does not interrupt it")
+    func preview() async throws {
+        let detail = try await live { workflow, log in
+            try await workflow.step("price") {}
+            try await workflow.step("charge", timeout: nil) {
+                log.note("charge")
+                try await Task.sleep(for: .seconds(3_600))
+            }
+        } _: { node -> String in
+            try await startCharging(node)
+            let detail = try await outcome(of: .rewind(step: "price", isPreview: true), node)
+            #expect(try await node.history("lab", "a").contains("charge") == false)
+            return detail
+        }
+        #expect(detail.contains("outcome unknown: \"charge\""))
+    }
+
+    @Test("W42 W54: the step of a losing branch is recorded, and compensated before the race returns")
+    func lostRace() async throws {
+        let (seen, _) = try await inAllWays { workflow, log in
+            _ = try await workflow.race(
+                "first",
+                Branch("stop") { try await $0.next("word", from: \.jobs).body },
+                Branch("pay") { branch -> String in
+                    try await Self.charge(&branch, log)
+                    return "paid"
+                },
+                Branch("mail") { branch -> String in
+                    try await branch.step("send", timeout: nil) {
+                        log.note("send")
+                        try await Task.sleep(for: .seconds(3_600))
+                    }
+                    return "sent"
+                })
+            try await workflow.step("after") { log.note("after") }
+        } _: { node -> [[String]] in
+            try await startCharging(node)
+            try await node.until("the mail begins") {
+                _ = try await node.describe("lab", "a")
+                return node.effects.names.contains("send")
+            }
+            try await node.send("lab", "a", "jobs", "\"stop\"")
+            try await node.until("the run ends") { try await node.end() == "completed" }
+            let unknown = try await unknownSteps(node).sorted()
+            let names = node.effects.distinctNames
+            return [
+                Array(names.suffix(2)), unknown, [try await node.steer("lab", "a", .rewind(step: "after"))],
+            ]
+        }
+        #expect(seen == [["refund unknown", "after"], ["first/mail/send", "first/pay/charge"], ["done"]])
+    }
+
+    @Test("W50: a step whose result cannot be stored is compensated with that result")
+    func unstorableResult() async throws {
+        let (seen, effects) = try await inAllWays { workflow, log in
+            try await workflow.step("measure") { () -> Double in
+                log.note("measure")
+                return .infinity
+            } rollback: { value in
+                log.note("undo \(value)")
+            }
+        } _: { node -> [String] in
+            try await node.create()
+            let status = try await node.end()
+            #expect(
+                Set(node.effects.entries.filter { $0.name == "measure" }.map(\.idempotencyKey)).count == 1)
+            return [status] + node.effects.distinctNames + (try await unknownSteps(node))
+        }
+        #expect(seen == ["failed", "measure", "undo inf", "measure"])
+        #expect(effects.count == 2)
+    }
+
+    @Test("W18: a commit turn that exceeds the state limit stalls, and new code commits the stored result")
+    func commitStalls() async throws {
+        func script(letters: Int) -> LabActor.Script {
+            { workflow, log in
+                try await workflow.step("charge") { () -> Int in
+                    log.note("charge")
+                    return 42
+                } commit: { turn, receipt in
+                    turn.state.count = receipt
+                    turn.state.notes = [String(repeating: "x", count: letters)]
+                }
+            }
+        }
+        let fixed = script(letters: 1)
+        let seen = try await withoutCrashes(script(letters: 1 << 20)) { node -> [String] in
+            try await node.create()
+            let before = try await node.end()
+            try node.deploy(Lab(node.effects, fixed))
+            try await node.until("the run ends") { try await node.end() == "completed" }
+            return [before, try await node.call("lab", "a", "count")] + node.effects.entries.map(\.name)
+        }
+        #expect(seen == ["stalled", "42", "charge"])
+    }
+
+    struct Booking: DurableActor {
+        struct State: DurableState { var notes: [String] = [] }
+        struct Queues: Declarations { let go = Queue<Int>() }
+
+        func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) {
+            turn.state.notes.append("\(cancellation.requestedBy) \(cancellation.isRolledBack)")
+        }
+
+        func run(_ workflow: inout Workflow<Self>) async throws {
+            try await workflow.step("reserve") {
+            } rollback: {
+            }
+            _ = try await workflow.next("go", from: \.go)
+        }
+    }
+
+    struct Bookings: Registry { let booking = Booking() }
+
+    @Test("onCancel runs once, also for a hibernated actor", arguments: [true, false])
+    func cancellationHook(undoing: Bool) async throws {
+        let (state, _) = try await Trial { _ in Bookings() }.run { node -> String in
+            try await node.create("booking", "a")
+            _ = try await node.settle("booking", "a")
+            _ = try await node.steer("booking", "a", .cancel(undoing: undoing))
+            try await node.until("the run ends") {
+                try await node.settle("booking", "a").status == "cancelled"
+            }
+            _ = try await node.steer("booking", "a", .cancel(undoing: undoing))
+            return try await node.describe("booking", "a").state
+        }
+        #expect(state == #"{"notes":["ada \#(undoing)"]}"#)
+    }
+}

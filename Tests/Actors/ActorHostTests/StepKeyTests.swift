@@ -1,0 +1,58 @@
+import ActorHost
+import Apus
+import Testing
+import WorkflowTrials
+
+/// Two nodes with the same identity and the same log stand for one node before and after a restore.
+@Suite("Idempotency keys after a restore")
+struct StepKeyTests {
+    /// Takes messages directly, in a nested loop or in a race, and charges afterwards.
+    private static let checkout: LabActor.Script = { workflow, log in
+        try await workflow.step("open") { log.note("open") }
+        try await workflow.loop("orders") { loop in
+            _ = try await loop.race(
+                "first",
+                Branch("order") { try await $0.next("take", from: \.jobs).body },
+                Branch("never") { try await $0.next("take", from: \.chores).body })
+            let number = loop.uuid()
+            try await loop.step("charge") { log.note(number) }
+        }
+    }
+
+    private func effects(
+        input: Int = 0, _ orders: [String], _ way: Trial<Lab>.Way = .live
+    ) async throws -> [String] {
+        try await Trial { Lab($0, Self.checkout) }.run(way) { node -> [String] in
+            try await node.create("lab", "a", input: #"{"start":\#(input)}"#)
+            for (index, order) in orders.enumerated() {
+                try await node.send("lab", "a", "jobs", "\"\(order)\"")
+                try await node.until("the charge") {
+                    try await node.end() == "waiting" && node.effects.distinctNames.count == index + 2
+                }
+            }
+            let history = try await node.history("lab", "a")
+            #expect(node.effects.entries.allSatisfy { history.contains($0.idempotencyKey) })
+            var seen: Set<String> = []
+            return node.effects.entries.flatMap { [$0.idempotencyKey, $0.name] }
+                .filter { $0 != "open" && seen.insert($0).inserted }
+        }.observation
+    }
+
+    @Test("W11: the same work keeps its keys and random values, awake, hibernated and after a crash")
+    func sameWork() async throws {
+        let expected = try await effects(["A", "B"])
+        #expect(expected.count == 5)
+        #expect(try await effects(["A", "B"], .hibernatedAtEveryWait) == expected)
+        for records in 1..<12 {
+            #expect(try await effects(["A", "B"], .crashedAfter(records: records)) == expected, "\(records)")
+        }
+    }
+
+    @Test("W11: another message or another input gets other keys and random values")
+    func otherWork() async throws {
+        let (before, after) = (try await effects(["A", "B"]), try await effects(["A", "C"]))
+        #expect(before.prefix(3) == after.prefix(3))
+        #expect(Set(before.suffix(2)).isDisjoint(with: after))
+        #expect(Set(try await effects(input: 1, ["A", "B"])).isDisjoint(with: before))
+    }
+}
