@@ -185,7 +185,7 @@ public final class MemberNode: Sendable {
             let map = await member.control.maps.first { $0.version != known }
             version = map.version
             do throws(MembershipError) { try administrator.directory.rememberPeers(of: map) } catch {
-                settings.logger.error("where the voters are could not be written down: \(error)")
+                settings.logger.error("cannot store the voters' addresses: \(error)")
             }
         }
     }
@@ -200,7 +200,11 @@ public final class MemberNode: Sendable {
         if case .member(let member) = phase.withLock({ $0 }) {
             let left = await member.handOff(within: settings.configuration.stopTimeout)
             if left > 0 {
-                settings.say("no other node could take over \(left) partitions: they wait for a next start")
+                settings.say(
+                    """
+                    no other node could take over \(left) partitions; they are unavailable until this \
+                    node restarts
+                    """)
             }
             await gateway.awaitDeparture(within: end - .now)
         }

@@ -44,7 +44,7 @@ extension NodeConfiguration {
         gateway.audit = AuditTrail(path: dataDirectory + "/audit.jsonl", logger: logger)
         for kind in kinds {
             guard let authorizer = Authorizer(kind, logger: logger) else { continue }
-            logger.info("the kind \(kind.name) authorizes its callers")
+            logger.info("kind \(kind.name) uses a custom `authorize` method")
             gateway.access.authorizers[kind.name] = { authorizer.ask($0, $1, $2) }
         }
         return gateway
