@@ -1,128 +1,96 @@
 import Foundation
 import Testing
 
-/// The code in README.md and in the guide compiles. Blocks are named by a comment above them:
-/// `<!-- compile: name -->`; those of one name belong together.
-@Suite("The README's code")
+/// Every Swift example in the documentation compiles. `Page` describes how blocks are marked.
+@Suite("The documentation's code")
 struct ReadmeTests {
-    /// Whether ApusClient has the typed client that the block `client` uses.
-    static let hasTypedClient = true
+    private static let tutorial = "docs/start/tutorial.md"
 
-    @Test func everySwiftBlockIsNamed() throws {
-        let readme = try Readme()
-        #expect(Set(readme.blocks.keys) == ["order"])
-        #expect(readme.unnamed.isEmpty, "without <!-- compile: name -->: \(readme.unnamed)")
+    private func compilerFlags() throws -> [String] {
+        ["-swift-version", "6", "-parse-as-library", "-warnings-as-errors", "-whole-module-optimization"]
+            + (try Products.compilerFlags())
     }
 
-    @Test func thePackageIsAManifestWithOurProducts() throws {
+    @Test func everyExampleCompiles() throws {
+        let pages = try Page.all().filter(\.hasExamples)
+        #expect(pages.count > 20 && pages.contains { $0.path == "README.md" })
         let folder = try Folder()
         defer { folder.remove() }
-        try folder.write(
-            try #require(try Readme("docs/start/quick-start.md").blocks["package"]), to: "Package.swift")
+        var names: [String] = []
+        for page in pages {
+            let name = page.path.replacing("/", with: "-").replacing(/\.md$/, with: ".swift")
+            try folder.write(page.isolatedSource, to: name)
+            names.append(name)
+        }
+        // Type checking alone misses the ownership errors of `Workflow` and `Turn`, and data races.
+        let (status, output) = try folder.run(
+            ["swiftc", "-emit-sil", "-o", "/dev/null", "-module-name", "Manual"] + compilerFlags() + names)
+        #expect(status == 0, "\(output)")
+    }
+
+    @Test func everyExcerptIsPartOfTheTutorial() throws {
+        let compact = { (text: String) in text.filter { !$0.isWhitespace } }
+        let files = try Page(Self.tutorial).files.values.map(compact)
+        for page in try Page.all() {
+            #expect(
+                page.files.isEmpty || page.path == Self.tutorial, "the files of \(page.path) are not built")
+            for excerpt in page.excerpts {
+                #expect(files.contains { $0.contains(compact(excerpt)) }, "\(page.path): \(excerpt)")
+            }
+        }
+    }
+
+    @Test func theTutorialsManifestUsesOurProducts() throws {
+        let folder = try Folder()
+        defer { folder.remove() }
+        try folder.write(try #require(try Page(Self.tutorial).files["Package.swift"]), to: "Package.swift")
         let (status, output) = try folder.run(["swift", "package", "dump-package"])
         #expect(status == 0, "\(output)")
-        let own = try String(
-            contentsOf: Folder.repository.appendingPathComponent("Package.swift"), encoding: .utf8)
-        for product in ["Apus", "ApusNode", "ApusClient"] {
+        let own = try String(contentsOf: Folder.repository.appending(path: "Package.swift"), encoding: .utf8)
+        for product in ["Apus", "ApusNode", "ApusClient", "ApusTesting"] {
             #expect(output.contains("\"\(product)\""))
             #expect(own.contains(".library(name: \"\(product)\""))
         }
     }
 
-    @Test func theShopAndItsClientCompile() throws {
+    /// The server needs Hummingbird, so only `make guide` builds it.
+    @Test func theTutorialsLibraryAndTestsCompile() throws {
         let folder = try Folder()
         defer { folder.remove() }
-        let blocks = try Readme("docs/start/quick-start.md").blocks
-        try folder.write(try #require(blocks["shop"]), to: "Shop.swift")
-        let buy = Self.hasTypedClient ? try #require(blocks["client"]) : "func buy() async throws {}\n"
-        try folder.write(buy, to: "Buy.swift")
-        let (status, output) = try folder.run(
-            ["swiftc", "-typecheck", "-swift-version", "6", "-parse-as-library", "-warnings-as-errors"]
-                + Products.compilerFlags() + ["Shop.swift", "Buy.swift"])
-        #expect(status == 0, "\(output)")
-    }
-}
-
-extension ReadmeTests {
-    @Test(arguments: [
-        ("workflows/steps", ["guide"]), ("actors/sql", ["database", "migrations"]),
-        ("testing/virtual-time", ["testing"]),
-        ("clients/embedding", ["embedding"]), ("actors/schedules", ["schedules"]),
-        ("reference/migrating", ["programs"]),
-        ("operating/managing-runs", ["steering"]),
-        ("../README", ["order"]),
-    ])
-    func theGuideCompiles(_ page: String, _ names: [String]) throws {
-        let guide = try Readme("docs/\(page).md")
-        #expect(guide.unnamed.isEmpty, "without <!-- compile: name -->: \(guide.unnamed)")
-        #expect(Set(guide.blocks.keys) == Set(names))
-        let folder = try Folder()
-        defer { folder.remove() }
-        var imports =
-            ["workflows/steps", "actors/sql"].contains(page) ? "import Apus\nimport ApusHTTP\n" : ""
-        if page == "reference/migrating" {
-            imports =
-                "import Apus\n@discardableResult func post(_ path: String) async throws -> String { path }\n"
-        }
-        try folder.write(imports + guide.blocks.values.joined(separator: "\n"), to: "Guide.swift")
-        let (status, output) = try folder.run(
-            ["swiftc", "-typecheck", "-swift-version", "6", "-parse-as-library", "-warnings-as-errors"]
-                + Products.compilerFlags() + ["Guide.swift"])
-        #expect(status == 0, "\(output)")
-    }
-}
-
-extension ReadmeTests {
-    /// `make guide` builds the whole package, with Hummingbird.
-    @Test func theGuidesPackageCompiles() throws {
-        let guide = try Readme("docs/start/tutorial.md")
-        #expect(guide.unnamed.isEmpty, "without <!-- file: path -->: \(guide.unnamed)")
-        let folder = try Folder()
-        defer { folder.remove() }
-        var files: [String: [String]] = [:]
-        for (path, text) in guide.blocks {
-            let name = path.split(separator: "/").joined(separator: "-")
+        var targets: [String: [String]] = [:]
+        for (path, text) in try Page(Self.tutorial).files where path != "Package.swift" {
+            let name = path.replacing("/", with: "-")
             try folder.write(text, to: name)
-            files[path.split(separator: "/").dropFirst().first.map(String.init) ?? "", default: []].append(
-                name)
+            targets[String(path.split(separator: "/")[1]), default: []].append(name)
         }
-        #expect(Set(files.keys) == ["", "Shop", "ShopTests", "Server"])
-        let flags =
-            ["-swift-version", "6", "-parse-as-library", "-warnings-as-errors"]
-            + (try Products.compilerFlags())
+        #expect(Set(targets.keys) == ["Shop", "ShopTests", "Server"])
+        let flags = try compilerFlags()
         let shop = try folder.run(
             ["swiftc", "-emit-module", "-module-name", "Shop", "-o", "Shop.swiftmodule"] + flags
-                + (files["Shop"] ?? []))
+                + (targets["Shop"] ?? []))
         #expect(shop.status == 0, "\(shop.output)")
-        let tests = try folder.run(["swiftc", "-typecheck", "-I", "."] + flags + (files["ShopTests"] ?? []))
+        let tests = try folder.run(
+            ["swiftc", "-typecheck", "-I", "."] + flags + (targets["ShopTests"] ?? []))
         #expect(tests.status == 0, "\(tests.output)")
     }
-}
 
-private struct Readme {
-    private(set) var blocks: [String: String] = [:]
-    /// First lines of Swift blocks that no comment names.
-    private(set) var unnamed: [String] = []
-
-    init(_ page: String = "README.md") throws {
-        let text = try String(contentsOf: Folder.repository.appendingPathComponent(page), encoding: .utf8)
-        var lines = text.split(separator: "\n", omittingEmptySubsequences: false)[...]
-        var name: String?
-        while let line = lines.popFirst() {
-            if let match = line.wholeMatch(of: /<!-- (?:compile|file): ([\w.\/]+) -->/) {
-                name = String(match.1)
-            } else if line == "```swift" {
-                let body = lines.prefix { $0 != "```" }
-                lines = lines.dropFirst(body.count + 1)
-                if let name {
-                    blocks[name, default: ""] += body.joined(separator: "\n") + "\n"
-                } else {
-                    unnamed.append(String(body.first ?? ""))
-                }
-                name = nil
-            } else {
-                name = nil
-            }
-        }
+    @Test func blocksKeepTheirLineNumbers() {
+        let page = Page(
+            "sample",
+            text: """
+                Text
+                ```swift
+                @Test(arguments: [1]) func a(b: Int) {
+                    let c = b
+                ```
+                <!-- excerpt -->
+                ```swift
+                .d
+                ```
+                """)
+        #expect(
+            page.isolatedSource
+                == "\n\n@Test(arguments: [1]) private func a(b: Int) {\n    let c = b\n\n\n\n\n")
+        #expect(page.excerpts == [".d"])
     }
 }
