@@ -1,0 +1,55 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  linux:
+    name: make ${{ matrix.goal }}
+    runs-on: ubuntu-latest
+    # The container runs as root, so the Makefile can install the packages that each goal needs.
+    container: swift:6.3-bookworm
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        goal: [test, api-check, docs]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # api-check builds the last release from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          Scripts/install-missing make pkg-config
+      - run: make ${{ matrix.goal }}
+
+  macos:
+    name: macOS (not yet verified)
+    runs-on: macos-26
+    timeout-minutes: 60
+    # Remove this line, and the notice in the README, when the job has passed.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Install the C libraries
+        run: brew install libuv openssl@3 pkgconf
+      - name: Build the libraries and the apus command
+        run: |
+          for target in ApusNode ApusClient ApusHTTP ApusTesting ApusCommand; do
+            swift build --target "$target"
+          done
+      - run: make test-fast
