@@ -2,7 +2,15 @@ import Identifiers
 import SQLValues
 import TimeAndChance
 
-/// See `DurableActor.AsyncAction`.
+/// A named entry point that can await other work between its turns. Inside an actor, write `AsyncAction`.
+///
+/// ```swift
+/// let refresh = AsyncAction<NoInput, Int> { context in
+///     let price = try await fetchPrice()
+///     try await context.turn { $0.state.price = price }
+///     return price
+/// }
+/// ```
 public struct ActorAsyncAction<
     Definition: DurableActor, Input: Codable & Sendable, Output: Codable & Sendable
 >: Sendable, Declared {
@@ -71,25 +79,24 @@ extension ActorAsyncAction where Output == NoOutput {
     }
 }
 
-/// What an asynchronous action has of its actor: it reads its state, and changes it in turns.
+/// An asynchronous action's access to its actor.
 public struct ActionContext<Definition: DurableActor>: Sendable {
     let instance: TypedInstance<Definition>
     let driver: any ActionDriver
 
-    /// The key under which the actor is found.
+    /// The actor's key.
     public var key: ActorKey { instance.key }
 
-    /// The kind's value, for the dependencies that it was made with.
+    /// The actor struct, which provides its dependencies.
     public var definition: Definition { instance.definition }
 
-    /// Names this request for services outside: the same each time that the client repeats it, 32
-    /// hexadecimal digits.
+    /// A key of 32 hexadecimal digits that is the same for every retry of this request.
     public var idempotencyKey: String { driver.idempotencyKey }
 
-    /// When the action was to come, if it comes by a schedule: perhaps long ago. nil: somebody asks for it.
+    /// The time at which a scheduled action was due, or `nil` if no schedule started this action.
     public var scheduledAt: Timestamp? { driver.scheduledAt }
 
-    /// The actor's state after its latest turn; comes when that turn is committed (A12).
+    /// The actor's state after its latest turn, returned when that turn is committed.
     public var state: Definition.State {
         get async throws {
             let state = instance.state
@@ -98,18 +105,17 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// The actor's own database, to read between turns.
+    /// The actor's database, for reading between turns.
     public var db: ActionDatabase { ActionDatabase(driver: driver) }
 
-    /// Changes the actor: synchronous, atomic, committed when it returns (W20). Between two turns of an
-    /// action others may have changed the state.
+    /// Changes the actor in one turn, and returns when that turn is committed.
     ///
-    /// A turn that has committed is not repeated when the client repeats the request, after a crash or a
-    /// failure: it returns what it has returned then.
-    ///
-    /// - Parameter name: what such a turn is found by, unique in the action; by default its place in the
-    ///   order in which the action's code begins turns. Give names where that order can differ.
-    /// - Throws: what the body throws; then nothing is changed and nothing recorded.
+    /// Other requests can change the state between two turns. If the request is retried, a committed turn
+    /// returns its recorded result instead of executing again.
+    /// - Parameters:
+    ///   - name: Identifies the turn within the action. Pass a name if the order of turns can vary.
+    ///   - body: The changes.
+    /// - Throws: The error of `body`. Nothing is changed or recorded in that case.
     @discardableResult
     public func turn<Value: Codable & Sendable>(
         _ name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
@@ -130,7 +136,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// Changes the actor; the body returns nothing.
+    /// Changes the actor in one turn that has no result.
     public func turn(
         _ name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) async throws {
@@ -142,13 +148,14 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
 }
 
 extension ActionContext {
-    /// Performs an action or a query of another actor, which is made if it is absent (A11). It is a request
-    /// like a client's, and part of no record: what must happen exactly once, a `turn` sends, or `run` calls.
+    /// Calls an action or a query of another actor. Creates that actor if necessary.
+    ///
+    /// The call is not recorded and repeats if this action restarts. For exactly-once delivery, use
+    /// `Turn.send` or `Workflow.call`.
     ///
     /// ```swift
     /// let total = try await context.call(\Shop.counter, "a") { $0.increment(4) }
     /// ```
-    /// - Throws: what the other actor throws, or what says that there is no answer.
     @discardableResult
     public func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
         _ kind: KeyPath<R, Other>, _ key: String..., action: (ActionsOf<Other>) -> ActionCall<Output>

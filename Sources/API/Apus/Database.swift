@@ -1,14 +1,13 @@
 import SQLValues
 
-/// The SQLite database that an actor has for itself, as a turn or a query sees it.
+/// An actor's SQLite database, as seen from a turn or a query.
 ///
 /// ```swift
 /// try turn.db.execute("INSERT INTO messages (role, content) VALUES ('user', \(prompt))")
 /// let latest = try turn.db.query(Message.self, "SELECT role, content FROM messages ORDER BY id DESC")
 /// ```
 ///
-/// What a turn changes commits with its state, its messages and the result of its step, or not at all. An
-/// interpolated value is bound and never becomes a part of the statement. The tables come from
+/// Changes commit atomically with the turn. Interpolated values are bound as parameters. Define the schema in
 /// `DurableActor.migrations`.
 public struct Database: SQLPerformer, Sendable {
     private let source: any DatabaseSource
@@ -51,8 +50,9 @@ package protocol DatabaseSource: AnyObject, Sendable {
     ) throws(DatabaseError) -> StatementResult
 }
 
-/// The database of an actor, as an asynchronous action reads it between its turns. Each statement sees the
-/// actor's latest turn, and its result comes when that turn is committed (A12).
+/// Read access to an actor's database from an asynchronous action.
+///
+/// Each statement sees the actor's latest turn, and returns when that turn is committed.
 public struct ActionDatabase: Sendable {
     let driver: any ActionDriver
 

@@ -11,24 +11,24 @@ package protocol Declared: Sendable {
     var explicitName: String? { get }
 }
 
-/// A queue of messages that the actor's `run` takes. See `Queue` and `CompletableQueue`.
+/// A durable queue that the actor's run consumes. Declare it as ``Queue`` or ``CompletableQueue``.
 public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Sendable, Declared {
     package let identity = Identity()
     package let explicitName: String?
     package let rules: QueueRules
 
+    /// Declares a queue.
     /// - Parameters:
-    ///   - name: the name on the wire and in the journal; by default the name of the property.
-    ///   - capacity: messages that may wait; a further one is refused with `queue.full` (A30).
-    ///   - messageBytesMax: the size of a message's JSON; a larger one is refused with `message.too_large`.
-    ///   - attempts: how often a message is delivered, at the most. It is delivered again if the iteration of
-    ///     the loop in which it was taken ends with an error and has not completed it (W34). When no attempt
-    ///     is left, or the run ends, its waiting sender is told that error.
-    ///   - visibility: how long it then stays in the queue before it may be taken again.
-    ///   - deadLetter: the name of another queue of the actor, with the same type of body, that takes the
-    ///     message when no attempt is left. Where that queue is full, the message is dropped, and logged.
-    ///   - retention: how long a message may wait; an older one is dropped when the queue is next used, and
-    ///     its waiting sender told `queue.message_expired`. By default for ever.
+    ///   - name: The queue's name. The default is the name of the property.
+    ///   - capacity: The maximum number of waiting messages. Further messages are rejected with `queue.full`.
+    ///   - messageBytesMax: The maximum size of a message as JSON.
+    ///   - attempts: The maximum number of deliveries. A message is redelivered if the loop iteration that
+    ///     took it throws before completing it. After the last attempt, a waiting sender receives the error.
+    ///   - visibility: The delay before a message is redelivered.
+    ///   - deadLetter: The name of a queue with the same body type that receives messages with no attempts
+    ///     left. If that queue is full, the message is logged and dropped.
+    ///   - retention: The maximum time that a message waits. An older message is dropped when the queue is
+    ///     next used, and a waiting sender receives `queue.message_expired`. The default is no limit.
     public init(
         name: String? = nil, capacity: Int = 1_000, messageBytesMax: Int = 64 << 10,
         attempts: Int = 1, visibility: Duration = .zero, deadLetter: String? = nil,
@@ -51,21 +51,44 @@ package struct QueueRules: Sendable {
     package var retention: Duration?
 }
 
-/// A queue whose messages need no answer.
+/// A queue whose messages have no reply.
+///
+/// ```swift
+/// struct Queues: Declarations { let approvals = Queue<Bool>() }
+///
+/// // In `run`:
+/// let isApproved = try await workflow.next("approval", from: \.approvals).body
+/// ```
 public typealias Queue<Body: Codable & Sendable> = QueueOf<Body, Never>
-/// A queue whose messages are completed with a reply to a waiting sender (W33).
+/// A queue whose senders can wait for a reply.
+///
+/// ```swift
+/// struct Queues: Declarations { let quotes = CompletableQueue<String, Int>() }
+///
+/// // In `run`:
+/// let request = try await workflow.next("quote", from: \.quotes)
+/// try await request.complete(900)
+/// ```
 public typealias CompletableQueue<Body: Codable & Sendable, Reply: Codable & Sendable> = QueueOf<Body, Reply>
 
-/// Something that the actor tells its subscribers (A40).
+/// A notification that an actor broadcasts to its subscribers.
+///
+/// ```swift
+/// struct Events: Declarations { let moved = Event<String>(retained: 1) }
+///
+/// // In a turn:
+/// turn.broadcast(\.moved, "warehouse")
+/// ```
 public struct Event<Payload: Codable & Sendable>: Sendable, Declared {
     package let identity = Identity()
     package let explicitName: String?
     package let retained: Int
 
+    /// Declares an event.
     /// - Parameters:
-    ///   - name: the name on the wire; by default the name of the property.
-    ///   - retained: how many of the last events, up to 1,000, are kept with the actor and told to each new
-    ///     subscriber before later ones.
+    ///   - name: The event's name. The default is the name of the property.
+    ///   - retained: The number of recent events, up to 1,000, that are stored and sent to each new
+    ///     subscriber.
     public init(name: String? = nil, retained: Int = 0) {
         explicitName = name
         self.retained = min(max(0, retained), 1_000)
@@ -78,7 +101,14 @@ package protocol EventDeclaration: Declared {
 
 extension Event: EventDeclaration {}
 
-/// See `DurableActor.Action`.
+/// A named entry point that changes an actor in one turn. Inside an actor, write `Action`.
+///
+/// ```swift
+/// let increment = Action<Int, Int> { turn, amount in
+///     turn.state.count += amount
+///     return turn.state.count
+/// }
+/// ```
 public struct ActorAction<Definition: DurableActor, Input: Codable & Sendable, Output: Codable & Sendable>:
     Sendable, Declared
 {
@@ -139,8 +169,7 @@ extension ActorAction where Output == NoOutput {
     }
 }
 
-/// What says nothing, so that the body of an action need not return it. Only `NoOutput` is such a type: the
-/// compiler takes an action's output for it where it is written down, and not where it is to be inferred.
+/// An output that an action does not need to return explicitly. Only ``NoOutput`` conforms.
 public protocol EmptyOutput: Codable, Sendable {
     init()
 }
@@ -155,7 +184,11 @@ public struct NoOutput: EmptyOutput {
     }
 }
 
-/// See `DurableActor.Query`.
+/// A named, read-only entry point of an actor. Inside an actor, write `Query`.
+///
+/// ```swift
+/// let count = Query<Int> { view in view.state.count }
+/// ```
 public struct ActorQuery<Definition: DurableActor, Output: Codable & Sendable>: Sendable, Declared {
     package let identity = Identity()
     package let explicitName: String?

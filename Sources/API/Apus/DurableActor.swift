@@ -2,10 +2,10 @@ import AccessCore
 import ClientProtocol
 import SQLValues
 
-/// One kind of durable actor, written as a value.
+/// A kind of actor, with durable state, actions, queues, events and an optional workflow.
 ///
-/// Stored properties are injected dependencies (a language model, an HTTP client), so that tests can pass
-/// others. All that an actor remembers is its `State`, which changes only in turns.
+/// Declare the actor's data in a nested `State` type, which changes only in turns. The stored properties of
+/// the conforming type are not saved. Use them for dependencies, so that tests can substitute fakes.
 ///
 /// ```swift
 /// struct Counter: DurableActor {
@@ -19,58 +19,63 @@ import SQLValues
 /// }
 /// ```
 public protocol DurableActor: Sendable {
-    /// What the actor remembers; saved whole after each turn that changes it, up to 1 MiB encoded (A20).
+    /// The actor's durable data, up to 1 MiB of JSON.
     associatedtype State: DurableState = NoState
-    /// What is given when an actor is created.
+    /// The value that a caller can pass when it creates the actor.
     associatedtype Input: Codable & Sendable = NoInput
     associatedtype Actions: Declarations = NoDeclarations
     associatedtype Queues: Declarations = NoDeclarations
     associatedtype Events: Declarations = NoDeclarations
-    /// What `run` returns: nothing, or something that is `Codable`, up to 256 KiB of JSON.
+    /// The result of `run`: nothing, or a `Codable` value of up to 256 KiB of JSON.
     associatedtype RunOutput = NoOutput
-    /// What `authorize` returns: a `Bool`, or nothing if it refuses by throwing.
+    /// The result of `authorize`: a `Bool`, or nothing if the method rejects requests by throwing.
     associatedtype AuthorizeOutput = NoAuthorization
     /// The result type of `onCancel`. It is inferred; declare `onCancel` without a result.
     associatedtype CancelOutput = NoCancelHandler
 
-    /// Limits and times of this kind.
+    /// The limits and timeouts of this kind.
     var options: ActorOptions { get }
 
-    /// What makes the tables of the actor's own database: each statement, or text of several, is performed
-    /// once for each actor, in this order, in the turn in which the actor first wakes with it.
+    /// The SQL statements that create and update the actor's database schema.
     ///
-    /// A release adds to the end and changes nothing that an earlier one has had. One that fails has changed
-    /// nothing, and the actor is parked until other code comes.
+    /// Each actor applies each entry once, in order, when it first wakes with that entry. Append new entries,
+    /// and never edit a deployed entry. An entry that fails changes nothing and parks the actor until you
+    /// deploy a fix.
     var migrations: [SQL] { get }
 
-    /// Called once, in the turn that creates the actor. If it throws, nothing is created (A4).
+    /// Called once, in the turn that creates the actor. If it throws, no actor is created.
     func onCreate(_ turn: inout Turn<Self>, input: Input?) throws
-    /// Called each time the actor comes into memory, before `run` and before any request.
+    /// Called each time the actor is loaded into memory, before `run` and before any request.
     func onWake(_ turn: inout Turn<Self>) throws
-    /// Called before the actor leaves memory. It must not count on being called: a node can die.
+    /// Called before the actor hibernates. It is not called if the node crashes.
     func onSleep(_ turn: inout Turn<Self>) throws
-    /// Called at the end of the turn that ends the actor, whoever asked for it, and commits with it. If it
-    /// throws, that turn fails and the actor stays (A4, W20).
+    /// Called at the end of the turn that destroys the actor. If it throws, the actor is not destroyed.
     func onDestroy(_ turn: inout Turn<Self>) throws
-    /// Called once for each failure for good: of a step, of what undoes one, of the run. The turn commits
-    /// with the record of the failure; if it throws, it changes nothing, and the run goes on all the same.
+    /// Called once for each step, compensation or run that fails permanently.
+    ///
+    /// The turn commits together with the record of the failure. If the method throws, its changes are
+    /// discarded and the run continues.
     func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) throws
-    /// Called once when the run ends as cancelled, after any compensations. The turn commits with the end of
-    /// the run. If it throws, it changes nothing and the run is still cancelled.
+    /// Called once when the run ends as cancelled, after any compensation.
+    ///
+    /// The turn commits together with the end of the run. If it throws, the run is still cancelled.
     func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws -> CancelOutput
 
-    /// Decides whether a caller from outside may do what its token allows.
+    /// Decides whether a client may perform a request that its token allows.
     ///
-    /// Returning false refuses with `access.forbidden`; a thrown `ActorError` reaches the caller whole. The
-    /// node that takes the request asks before the actor is made or woken, so there is no state to read.
-    /// Other actors, and tokens with the scope `operate`, are not asked about.
+    /// Return `false` to reject the request with `access.forbidden`, or throw an `ActorError`. The method
+    /// runs before the actor is created or woken, so it cannot read state. It is not called for other actors
+    /// or for tokens with the `operate` scope.
     func authorize(_ caller: Caller, _ request: AccessRequest) throws -> AuthorizeOutput
 
-    /// The actor's durable workflow. Started when the actor is created; after a hibernation, a crash or a
-    /// move it is executed again, and each recorded operation answers from its record (W2, W5).
+    /// The actor's workflow, which starts when the actor is created.
+    ///
+    /// After hibernation, a crash or a move, this method executes again from the top, and each recorded
+    /// operation returns its stored result.
     func run(_ workflow: inout Workflow<Self>) async throws
-    /// The same for a workflow with a result, which is kept with the actor when it has completed. An actor
-    /// has one `run`, of this form or the other.
+    /// The actor's workflow, with a result that is stored when the run completes.
+    ///
+    /// Implement only one of the two forms of `run`.
     func run(_ workflow: inout Workflow<Self>) async throws -> RunOutput
 }
 
@@ -84,24 +89,24 @@ extension DurableActor {
     public func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) throws {}
     public func run(_ workflow: inout Workflow<Self>) async throws {}
 
-    /// A turn that clients call by name: typed input, typed output, committed before the reply leaves (A10,
-    /// A12).
+    /// A named entry point that changes the actor in one turn, which commits before the caller gets a
+    /// response.
     public typealias Action<Input: Codable & Sendable, Output: Codable & Sendable> = ActorAction<
         Self, Input, Output
     >
-    /// A request that may await: it runs turns of the actor, reads its state, and uses the network in
-    /// between (A11). Several run interleaved, and the actor stays in memory meanwhile.
+    /// A named entry point that can await other work between its turns.
     ///
-    /// After `ActorOptions.actionTimeout` its task is cancelled and the caller told
-    /// `actor.action_timed_out`. Its reply is recorded like any other. A client that repeats the request
-    /// while it runs waits for the same outcome; one that repeats it after a crash, an error or a timeout
-    /// makes it run again, in which each turn that has committed answers from its record. What it does
-    /// between its turns is then done again; `ActionContext.idempotencyKey` lets others recognise that. A
-    /// restart alone continues nothing: what must end without its caller belongs into `run`.
+    /// Other requests can run at every suspension point. After `ActorOptions.actionTimeout`, the task is
+    /// cancelled and the caller receives `actor.action_timed_out`.
+    ///
+    /// If the caller retries after a crash, an error or a timeout, the action starts again. Committed turns
+    /// return their recorded results, but the code between them executes again, so pass
+    /// `ActionContext.idempotencyKey` to external services. The action does not resume without a retry; put
+    /// work that must finish in `run`.
     public typealias AsyncAction<Input: Codable & Sendable, Output: Codable & Sendable> = ActorAsyncAction<
         Self, Input, Output
     >
-    /// A read that clients call by name. It cannot change anything and sees the latest state (A10).
+    /// A named, read-only entry point that sees the actor's latest state.
     public typealias Query<Output: Codable & Sendable> = ActorQuery<Self, Output>
 }
 
@@ -119,8 +124,7 @@ extension DurableActor where RunOutput == NoOutput {
     }
 }
 
-/// Data in which every property has a default, so that it can be made without arguments. What is stored may
-/// lack fields that the type has gained since: they are what they are in `init()`.
+/// A type that tolerates added properties: a property that stored data lacks gets its value from `init()`.
 ///
 /// ```swift
 /// struct Job: Defaulted {
@@ -130,13 +134,26 @@ extension DurableActor where RunOutput == NoOutput {
 /// ```
 public protocol Defaulted: Codable, Sendable { init() }
 
-/// The state of an actor: plain data in which every property has a default.
+/// The state of an actor: a `Codable` struct in which every property has a default value.
 public protocol DurableState: Defaulted { init() }
 
-/// A group of declarations, one `let` each; the names of the properties are the names on the wire.
+/// A group of actions, queues or events. Each `let` property declares one member and provides its name.
+///
+/// ```swift
+/// struct Queues: Declarations {
+///     let approvals = Queue<Bool>()
+///     let quotes = CompletableQueue<String, Int>()
+/// }
+/// ```
 public protocol Declarations: Sendable { init() }
 
-/// The kinds that a node serves; the names of the properties are the names of the kinds.
+/// The kinds of actors that a node serves. Each property's name is the name of a kind.
+///
+/// ```swift
+/// struct Shop: Registry {
+///     let counter = Counter()
+/// }
+/// ```
 public protocol Registry: Sendable { init() }
 
 /// Marks a kind without `authorize`.
@@ -145,19 +162,18 @@ public struct NoState: DurableState { public init() {} }
 public struct NoDeclarations: Declarations { public init() {} }
 public struct NoInput: Codable, Sendable { public init() {} }
 
-/// Limits and times of one kind of actor.
+/// The limits and timeouts of one kind of actor.
 public struct ActorOptions: Sendable {
-    /// How long an actor stays in memory with nothing to do (A5).
+    /// The idle time after which the actor hibernates.
     public var idle: Duration
-    /// How long an asynchronous action may take (A11).
+    /// The time limit of an asynchronous action.
     public var actionTimeout: Duration
-    /// How long a turn, or the code of `run` between two operations, may hold a thread. What takes longer
-    /// parks the actor: it is taken for an endless loop.
+    /// The time limit of a turn, or of workflow code between two operations. An actor that exceeds it is
+    /// quarantined.
     public var turnTimeout: Duration
-    /// How many finished iterations of a loop stay in the history for people to read (W40).
+    /// The number of finished loop iterations that the history keeps.
     public var retainedIterations: Int
-    /// The most operations that a run's history may retain. A run that goes on without end belongs in a
-    /// `loop`.
+    /// The maximum number of operations in a run's history. Use `loop` for a run that continues indefinitely.
     public var historyMax: Int
 
     public init(

@@ -2,24 +2,24 @@ import ClientProtocol
 import Identifiers
 import WorkflowCore
 
-/// A step that ended without success, after all its retries (W16). Thrown again by each replay.
+/// The error that a step throws when no retries remain. Every replay throws it again.
 public struct StepFailure: Error, Sendable, CustomStringConvertible {
     /// The step's path in its run.
     public var step: String
     /// The type of the last error.
     public var type: String
-    /// What the last error said.
+    /// The message of the last error.
     public var message: String
-    /// How often the effect was tried, also when the process ended under it.
+    /// The number of attempts, including interrupted ones.
     public var attempts: Int
-    /// Whether the last attempt ran out of its time (W15).
+    /// Whether the last attempt timed out.
     public var timedOut: Bool
-    /// What the last failed attempts said, oldest first, at most 20 (W17).
+    /// The messages of the last 20 failed attempts, oldest first.
     public var history: [String]
     /// The last error as JSON.
     private var value: ErrorValue?
 
-    /// The last error itself, if it is of that type and `Codable`, up to 16 KiB of JSON.
+    /// Returns the last error if it has this `Codable` type and is at most 16 KiB of JSON.
     ///
     /// ```swift
     /// do { try await workflow.step("charge", retry: .never) { try await cards.charge(12) } }
@@ -51,14 +51,13 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     }
 }
 
-/// A join or a race that ended without success: which of its branches failed, and why (W41, W42). Thrown
-/// again by each replay.
+/// The error that a failed join or race throws. Every replay throws it again.
 public struct BranchesFailed: Error, Sendable, CustomStringConvertible {
     public struct Branch: Sendable, Hashable {
         public var name: String
         /// The type of the error that it threw.
         public var type: String
-        /// What the error said.
+        /// The error's message.
         public var message: String
     }
 
@@ -73,29 +72,29 @@ public struct BranchesFailed: Error, Sendable, CustomStringConvertible {
     }
 }
 
-/// What an error says about another attempt.
+/// An error's instruction for retrying its step.
 public enum RetryAdvice: Hashable, Sendable {
     /// The step's policy decides.
     case byPolicy
-    /// It is useless: the step fails at once (W17).
+    /// The step fails immediately.
     case never
-    /// It makes sense after that time, in place of the policy's wait (W12).
+    /// The step is retried after this delay instead of the policy's delay.
     case after(Duration)
 }
 
-/// An error of an effect that knows whether another attempt can mend it.
+/// An error that controls whether and when its step is retried.
 public protocol RetryAdvising: Error {
     var retryAdvice: RetryAdvice { get }
 }
 
-/// Thrown by an effect to say that trying again is useless: the step fails at once (W17).
+/// An error that fails a step immediately, without retries.
 public struct Unretryable: RetryAdvising, Sendable, CustomStringConvertible {
     public var description: String
     public var retryAdvice: RetryAdvice { .never }
     public init(_ message: String) { description = message }
 }
 
-/// Thrown by an effect to say when the next attempt makes sense, in place of the policy's wait (W12).
+/// An error that sets the delay before a step's next attempt.
 public struct RetryAfter: RetryAdvising, Sendable, CustomStringConvertible {
     public var delay: Duration
     public var retryAdvice: RetryAdvice { .after(delay) }
@@ -106,12 +105,12 @@ public struct RetryAfter: RetryAdvising, Sendable, CustomStringConvertible {
     }
 }
 
-/// Something of a run has failed for good; told to `DurableActor.onFailure`.
+/// The permanent failure of a step, a compensation or a run.
 public struct RunFailure: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Subject: Hashable, Sendable {
-        /// A step, by its path: no attempt is left, or none makes sense.
+        /// The step with this path.
         case step(String)
-        /// What undoes that step.
+        /// The compensation of the step with this path.
         case rollback(of: String)
         /// The run has ended with an error.
         case run
@@ -139,15 +138,14 @@ public struct RunFailure: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Thrown by `Message.complete` for a message that is completed already (W33).
+/// The error for completing a message twice.
 public struct MessageAlreadyCompleted: Error, Sendable, CustomStringConvertible {
     public var number: UInt64
     package init(number: UInt64) { self.number = number }
     public var description: String { "message \(number) is already completed" }
 }
 
-/// Thrown where a branch of a join or a race completes a message that it has not taken itself: which branch
-/// is first may differ on a replay.
+/// The error for completing a message that another branch took.
 public struct MessageOfAnotherBranch: Error, Sendable, CustomStringConvertible {
     public var number: UInt64
     package init(number: UInt64) { self.number = number }
@@ -162,7 +160,7 @@ package struct RunClosed: Error, Sendable {
     package init() {}
 }
 
-/// What an effect can learn about the attempt that it is (W11).
+/// Information about the current attempt of a step.
 ///
 /// ```swift
 /// try await workflow.step("charge") {
@@ -170,9 +168,9 @@ package struct RunClosed: Error, Sendable {
 /// }
 /// ```
 public struct StepAttempt: Sendable {
-    /// The same for all attempts of one step, in all lives of the run; 32 hexadecimal digits.
+    /// A key of 32 hexadecimal digits that is the same for all attempts of this step.
     public var idempotencyKey: String { StableNames.idempotencyKey(run: run, path: path) }
-    /// 1 for the first try.
+    /// The attempt's number, starting at 1.
     public let number: Int
     /// The step's path in its run, for logs.
     public var step: String { path.description }
@@ -189,7 +187,7 @@ public struct StepAttempt: Sendable {
         self.number = number
     }
 
-    /// The attempt around the running code; nil outside of a step's effect.
+    /// The current attempt, or `nil` outside of a step.
     @TaskLocal public static var current: StepAttempt?
 
     /// Runs `body` as this attempt.

@@ -3,7 +3,7 @@ import WorkflowCore
 /// A message that a run took from one of its queues.
 public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Sendable {
     public let body: Body
-    /// Its number in the actor, in order of arrival.
+    /// The message's sequence number within its actor.
     public var number: UInt64 { taken.number }
     let taken: TakenMessage
     let node: WorkflowCore.Node
@@ -21,8 +21,8 @@ public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
 }
 
 extension Message {
-    /// Answers the sender, once (W33). Returns after the answer is committed.
-    /// - Throws: `MessageAlreadyCompleted` the second time.
+    /// Replies to the sender, and returns when the reply is committed.
+    /// - Throws: ``MessageAlreadyCompleted`` if the message already has a reply.
     public func complete(_ reply: Reply) async throws {
         try await driver.complete(taken, node: node, index: index, reply: try PayloadCoding.encode(reply))
     }
@@ -35,7 +35,7 @@ extension Message where Reply == Never {
     public func complete<Value>(_ reply: Value) async throws {}
 }
 
-/// What one of two queues gave.
+/// A value from the first or the second of two queues.
 public enum Either<First: Sendable, Second: Sendable>: Sendable {
     case first(First)
     case second(Second)

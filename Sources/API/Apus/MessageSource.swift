@@ -1,6 +1,6 @@
 import WorkflowCore
 
-/// One of several queues that a run takes messages from, and what it makes of them.
+/// A queue and a function that maps its messages to a common type, for waiting on several queues.
 ///
 /// ```swift
 /// enum Event { case approved(Message<Approval, Never>), cancelled(Message<Reason, Never>) }
@@ -12,7 +12,7 @@ public struct MessageSource<Definition: DurableActor, Value: Sendable>: Sendable
     let queue: Result<String, any Error>
     let make: @Sendable (TakenMessage, WorkflowCore.Node, Int, RecordReader) throws -> Value
 
-    /// - Parameter make: names the queue that the message came from.
+    /// Returns a source that passes each message of a queue to `make`.
     public static func queue<Body, Reply>(
         _ queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         _ make: @escaping @Sendable (Message<Body, Reply>) -> Value
@@ -25,7 +25,7 @@ public struct MessageSource<Definition: DurableActor, Value: Sendable>: Sendable
 }
 
 extension Workflow {
-    /// Takes the oldest message of several queues, in order of arrival over all of them (W32).
+    /// Takes the oldest message of several queues, and waits until there is one.
     public mutating func next<Value: Sendable>(
         _ name: String, from sources: MessageSource<Definition, Value>...
     ) async throws -> Value {
@@ -34,7 +34,7 @@ extension Workflow {
         return try value(taken[0], 0, node, sources, record(of: name))
     }
 
-    /// The same, or nil when none has come in that time.
+    /// Takes the oldest message of several queues, or returns `nil` after the timeout.
     public mutating func next<Value: Sendable>(
         _ name: String, from sources: MessageSource<Definition, Value>..., within timeout: Duration
     ) async throws -> Value? {
@@ -43,7 +43,7 @@ extension Workflow {
         return try taken.first.map { try value($0, 0, node, sources, record(of: name)) }
     }
 
-    /// Takes up to `limit` messages of several queues, as soon as there is one; none after the timeout (W32).
+    /// Takes up to `limit` messages of several queues, or returns an empty array after the timeout.
     public mutating func batch<Value: Sendable>(
         _ name: String, from sources: MessageSource<Definition, Value>..., upTo limit: Int,
         within timeout: Duration? = nil

@@ -1,7 +1,7 @@
 import ClientProtocol
 import Identifiers
 
-/// The actions and queries of another actor; calling one says what to ask, and asks nothing yet.
+/// The actions and queries of an actor. Calling one describes a request without sending it.
 @dynamicMemberLookup
 public struct ActionsOf<Definition: DurableActor>: Sendable {
     init() {}
@@ -41,7 +41,7 @@ extension ActionOfOther where Input == NoInput {
     public func callAsFunction() -> ActionCall<Output> { callAsFunction(NoInput()) }
 }
 
-/// An action of another actor with its input, ready to be asked for.
+/// An action of another actor, together with its input.
 public struct ActionCall<Output: Codable & Sendable>: Sendable {
     let name: Result<String, any Error>
     /// As JSON; a failure if the value cannot be written so.

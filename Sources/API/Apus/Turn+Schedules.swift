@@ -19,9 +19,8 @@ import Foundation
 /// turn.schedule(cron: "30 2 * * *", timeZone: "Europe/Berlin") { $0.report() }
 /// ```
 extension Turn {
-    /// Performs an action once, that much later.
-    /// - Parameter name: replaces the schedule of that name; by default it replaces none.
-    /// - Returns: the schedule's name, for `cancelSchedule`.
+    /// Schedules an action to run once after a delay, and replaces any schedule with the same name.
+    /// - Returns: The schedule's name, for `cancelSchedule`.
     @discardableResult
     public mutating func schedule<Output>(
         after delay: Duration, named name: String? = nil, missed: MissedTimes = .once,
@@ -30,7 +29,7 @@ extension Turn {
         schedule(at: now + delay, named: name, missed: missed, action)
     }
 
-    /// Performs an action once, at that time; at once if it has passed.
+    /// Schedules an action to run once at a time, or immediately if that time has passed.
     @discardableResult
     public mutating func schedule<Output>(
         at time: Timestamp, named name: String? = nil, missed: MissedTimes = .once,
@@ -42,7 +41,7 @@ extension Turn {
         return add(call, name ?? unique, missed, .skip) { .once(at: time) }
     }
 
-    /// Performs an action once, at that date; at once if it has passed.
+    /// Schedules an action to run once at a date, or immediately if that date has passed.
     @discardableResult
     public mutating func schedule<Output>(
         at date: Date, named name: String? = nil, missed: MissedTimes = .once,
@@ -51,13 +50,16 @@ extension Turn {
         schedule(at: Timestamp(date), named: name, missed: missed, action)
     }
 
-    /// Performs an action again and again, first after one interval of at least a second.
+    /// Schedules an action to repeat at an interval of at least one second.
     ///
-    /// Said once more with the same words, in `onWake` for example, it changes nothing.
+    /// Setting an identical schedule again has no effect, so you can call this method in `onWake`.
     /// - Parameters:
-    ///   - name: replaces the schedule of that name; by default it is that of the action.
-    ///   - missed: what becomes of times that came while no node could perform the action.
-    ///   - overlap: what happens when an asynchronous action still runs from the time before.
+    ///   - interval: The time between firings, and before the first firing.
+    ///   - name: The schedule's name, which replaces any schedule with that name. The default is the action's
+    ///     name.
+    ///   - missed: The policy for times that were missed during downtime.
+    ///   - overlap: The policy for a time at which the previous asynchronous action is still running.
+    ///   - action: The action and its input.
     @discardableResult
     public mutating func schedule<Output>(
         every interval: Duration, named name: String? = nil, missed: MissedTimes = .once,
@@ -69,14 +71,18 @@ extension Turn {
         }
     }
 
-    /// Performs an action at the times that a cron expression names: minute, hour, day of the month, month,
-    /// day of the week.
+    /// Schedules an action with a cron expression.
     ///
-    /// On days when clocks change, a time that the clock shows twice or leaves out comes once. With `*` for
-    /// the hour, it comes in each hour that passes.
+    /// When clocks change, a time that is skipped or occurs twice fires once. A schedule with `*` as its hour
+    /// fires in every hour that elapses.
     /// - Parameters:
-    ///   - timeZone: where the clock hangs, by its name in the IANA database.
-    ///   - name: replaces the schedule of that name; by default it is that of the action.
+    ///   - expression: The minute, hour, day of the month, month and day of the week.
+    ///   - timeZone: The IANA name of the time zone.
+    ///   - name: The schedule's name, which replaces any schedule with that name. The default is the action's
+    ///     name.
+    ///   - missed: The policy for times that were missed during downtime.
+    ///   - overlap: The policy for a time at which the previous asynchronous action is still running.
+    ///   - action: The action and its input.
     @discardableResult
     public mutating func schedule<Output>(
         cron expression: String, timeZone: String = "UTC", named name: String? = nil,
@@ -88,7 +94,7 @@ extension Turn {
         }
     }
 
-    /// Ends a schedule; where none has that name, nothing happens.
+    /// Cancels the schedule with this name, if there is one.
     public mutating func cancelSchedule(_ name: String) { schedules.append(.cancel(name)) }
 
     private mutating func repeating<Output>(

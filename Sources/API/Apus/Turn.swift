@@ -2,21 +2,27 @@ import ClientProtocol
 import Identifiers
 import TimeAndChance
 
-/// One atomic turn of an actor: everything done to it commits together, exactly once, or not at all (W20).
+/// A transaction on one actor. Its changes commit together, exactly once, or not at all.
 ///
-/// A turn is synchronous, so nothing of the same actor can come in between. A turn that throws changes
-/// nothing.
+/// Actions, lifecycle hooks, `Workflow.turn` and the `commit:` closure of a step receive a turn. A turn is
+/// synchronous, so no other code of the actor interleaves with it. A turn that throws changes nothing.
+///
+/// ```swift
+/// try await workflow.turn("ship") { turn in
+///     turn.state.status = "shipped"
+///     turn.broadcast(\.statusChanged, "shipped")
+/// }
+/// ```
 public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// The actor's state. Changes become visible and durable with the turn.
     public var state: Definition.State
-    /// The key under which the actor is found.
+    /// The actor's key.
     public let key: ActorKey
-    /// The time of the turn in the actor's partition, which never goes backwards.
+    /// The time of the turn, which never goes backward within the actor's partition.
     public let now: Timestamp
-    /// The actor's own SQLite database. What the turn changes in it commits with the turn.
+    /// The actor's SQLite database. Changes commit together with the turn.
     public let db: Database
-    /// When the turn was to come, if it is an action that comes by a schedule: perhaps long ago. nil for
-    /// other turns.
+    /// The time at which a scheduled action was due, or `nil` if no schedule started this turn.
     public let scheduledAt: Timestamp?
     var broadcasts: [(event: String, payload: [UInt8])] = []
     var messages: [OutgoingMessage] = []
@@ -40,7 +46,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
         self.scheduleNumber = scheduleNumber
     }
 
-    /// Tells the subscribers of an event, after the turn has committed (A40, W3).
+    /// Sends an event to its subscribers after the turn commits.
     public mutating func broadcast<Payload>(
         _ event: KeyPath<Definition.Events, Event<Payload>>, _ payload: Payload
     ) {
@@ -50,11 +56,15 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
         } catch { encodingFailure = error }
     }
 
-    /// Puts a message into one of the actor's own queues, with the turn: 1024 at the most, or the turn fails.
+    /// Sends a message to one of this actor's queues when the turn commits.
+    ///
+    /// A turn can send up to 1,024 messages.
     /// - Parameters:
-    ///   - delay: it is not taken earlier than that.
-    ///   - priority: 0 to 9; a message of a higher priority is taken first.
-    ///   - deduplicationKey: nothing is put into the queue if one with this key was in the last 24 hours.
+    ///   - body: The message.
+    ///   - queue: The queue.
+    ///   - delay: The minimum time before the message is delivered.
+    ///   - priority: A value from 0 to 9. Higher priorities are delivered first.
+    ///   - deduplicationKey: The message is ignored if the queue received this key in the last 24 hours.
     public mutating func send<Body, Reply>(
         _ body: Body, to queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, delay: Duration = .zero,
         priority: UInt8 = 0, deduplicationKey: String? = nil
@@ -70,20 +80,23 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
         } catch { encodingFailure = error }
     }
 
-    /// Sends a message into a queue of another actor, which is made if it is absent: exactly once, and only
-    /// if the turn commits (W60).
+    /// Sends a message to another actor exactly once, if the turn commits. Creates that actor if necessary.
     ///
     /// ```swift
     /// turn.send(Approval(approved: true), to: \.approval, of: \Shop.order, key: "order-123")
     /// ```
     ///
-    /// The messages from one actor to another arrive in their order. One that cannot be delivered, say
-    /// because the other kind has no such queue, is kept with this actor and shown in its description. The
-    /// turn fails with `outbox.full` if too many wait for the other actor's partition already.
+    /// Messages from one actor to another arrive in order. An undeliverable message is stored with the sender
+    /// and listed in its description. The turn fails with `outbox.full` if too many messages are waiting for
+    /// the target's partition.
     /// - Parameters:
-    ///   - delay: it is not taken earlier than that after its arrival.
-    ///   - priority: 0 to 9; a message of a higher priority is taken first.
-    ///   - deduplicationKey: nothing is put into the queue if one with this key was in the last 24 hours.
+    ///   - body: The message.
+    ///   - queue: The target's queue.
+    ///   - kind: The target's kind, as a key path into the registry.
+    ///   - key: The target's key.
+    ///   - delay: The minimum time before the message is delivered.
+    ///   - priority: A value from 0 to 9. Higher priorities are delivered first.
+    ///   - deduplicationKey: The message is ignored if the queue received this key in the last 24 hours.
     public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>, of kind: KeyPath<R, Other>,
         key: String..., delay: Duration = .zero, priority: UInt8 = 0, deduplicationKey: String? = nil
@@ -96,16 +109,16 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
         } catch { encodingFailure = error }
     }
 
-    /// Ends the actor with this turn: its data is deleted and its key is free again (A2).
+    /// Destroys the actor when the turn commits. This deletes its data and frees its key.
     public mutating func destroy() { destroys = true }
 }
 
-/// What a query sees: the actor as it is, unchangeable.
+/// The read-only view of an actor that a query receives.
 public struct ActorView<Definition: DurableActor>: Sendable {
     public let state: Definition.State
     public let key: ActorKey
     public let now: Timestamp
-    /// The actor's own SQLite database, to read.
+    /// The actor's SQLite database, for reading.
     public let db: Database
 }
 

@@ -3,7 +3,7 @@ import WorkflowCore
 /// Steps whose effect is told which attempt it is:
 /// `workflow.step("charge") { attempt in try await pay(12, idempotencyKey: attempt.idempotencyKey) }`.
 extension Workflow {
-    /// As `step` whose effect takes nothing.
+    /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
@@ -16,7 +16,7 @@ extension Workflow {
             { try await effect(.running) }, rollback: rollback)
     }
 
-    /// As `step` whose effect takes nothing.
+    /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
     public mutating func step(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), ephemeral: Bool = false, rollbackOnFailure: Bool = false,
@@ -28,7 +28,7 @@ extension Workflow {
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, rollback: rollback)
     }
 
-    /// As `step` whose effect takes nothing.
+    /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
@@ -41,7 +41,7 @@ extension Workflow {
             commit: commit, rollback: rollback)
     }
 
-    /// As `step` whose effect takes nothing.
+    /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
     public mutating func step(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,

@@ -1,9 +1,9 @@
 import WorkflowCore
 
-/// One of the parts of a join or a race: its name, unique among them, and its code.
+/// A named branch of a join or a race.
 ///
-/// The code gets a workflow of its own and is executed beside that of the other branches. What branches tell
-/// each other goes through their results, or through the actor's state.
+/// Each branch receives its own workflow value and runs concurrently with the others. Its name must be unique
+/// within the join or race.
 public struct Branch<Definition: DurableActor, Value: Codable & Sendable>: Sendable {
     let name: String
     let body: @Sendable (inout Workflow<Definition>) async throws -> Value
@@ -32,7 +32,7 @@ extension Branch where Value == NoOutput {
 }
 
 extension Workflow {
-    /// Runs branches side by side until all have ended, and returns their results in their order (W41).
+    /// Runs branches concurrently, waits for all of them, and returns their results in order.
     ///
     /// ```swift
     /// let (users, orders) = try await workflow.join("update-all",
@@ -40,10 +40,11 @@ extension Workflow {
     ///     Branch("orders") { branch in try await branch.step("update") { try await migrate("orders") } })
     /// ```
     /// - Parameters:
-    ///   - name: unique in its scope; the operations of a branch are found below it and the branch's name.
-    ///   - limit: how many branches run at once; the others begin as those end. nil for all.
-    ///   - failFast: cancel the others as soon as a branch fails.
-    /// - Throws: `BranchesFailed`, which names each branch that failed.
+    ///   - name: A name that is unique within its scope.
+    ///   - limit: The maximum number of concurrent branches, or `nil` for no limit.
+    ///   - failFast: Whether to cancel the other branches as soon as one fails.
+    ///   - branches: The branches.
+    /// - Throws: ``BranchesFailed`` if any branch fails.
     @discardableResult
     public mutating func join<each Value: Codable & Sendable>(
         _ name: String, limit: Int? = nil, failFast: Bool = false,
@@ -55,13 +56,14 @@ extension Workflow {
         return (repeat try value(of: results.next(), as: (each Value).self, name))
     }
 
-    /// Runs the body for each item, side by side, and returns the results in the order of the items (W41).
-    /// The items must be the same on each replay.
-    ///
+    /// Runs the body concurrently for each item, and returns the results in the order of the items.
     /// - Parameters:
-    ///   - limit: how many run at once; nil for all.
-    ///   - failFast: cancel the others as soon as one fails.
-    /// - Throws: `BranchesFailed`; a branch is named by its item's place, from 0.
+    ///   - name: A name that is unique within its scope.
+    ///   - items: The items, which must be the same on every replay.
+    ///   - limit: The maximum number of concurrent branches, or `nil` for no limit.
+    ///   - failFast: Whether to cancel the other branches as soon as one fails.
+    ///   - body: The code of one branch.
+    /// - Throws: ``BranchesFailed``, in which each branch is named by the index of its item.
     @discardableResult
     public mutating func forEach<Item: Sendable, Value: Codable & Sendable>(
         _ name: String, over items: [Item], limit: Int? = nil, failFast: Bool = false,
@@ -74,7 +76,7 @@ extension Workflow {
             .map { try value(of: $0, as: Value.self, name) }
     }
 
-    /// The same for a body that returns nothing.
+    /// Runs the body concurrently for each item, and waits for all of them.
     @_disfavoredOverload
     public mutating func forEach<Item: Sendable>(
         _ name: String, over items: [Item], limit: Int? = nil, failFast: Bool = false,
@@ -86,9 +88,10 @@ extension Workflow {
         }
     }
 
-    /// Runs branches side by side; the first that completes wins, and its result is returned (W42). The
-    /// others are cancelled at once, without being waited for, and messages that they took and did not
-    /// complete go back into their queues. A retry or a wait in a branch fails nothing.
+    /// Runs branches concurrently, and returns the first successful result.
+    ///
+    /// The other branches are cancelled and not awaited. Messages that they took but did not complete return
+    /// to their queues.
     ///
     /// ```swift
     /// let outcome = try await workflow.race("bid-or-expire",
@@ -98,7 +101,7 @@ extension Workflow {
     ///         return Outcome.expired
     ///     })
     /// ```
-    /// - Throws: `BranchesFailed` if all branches fail.
+    /// - Throws: ``BranchesFailed`` if all branches fail.
     public mutating func race<Value: Codable & Sendable>(
         _ name: String, _ branches: Branch<Definition, Value>...
     ) async throws -> Value {

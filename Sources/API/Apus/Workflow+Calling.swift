@@ -3,19 +3,23 @@ import Identifiers
 import WorkflowCore
 
 extension Workflow {
-    /// Sends a message into a queue of another actor, which is made if it is absent: exactly once, over
-    /// crashes and moves of either side (W60). Returns when that it will arrive is recorded.
+    /// Sends a message to another actor exactly once. Creates that actor if necessary.
     ///
     /// ```swift
     /// try await workflow.send("approve", Approval(by: "me"), to: \.approval, of: \Shop.order, "order-1")
     /// ```
     ///
-    /// If too many messages wait for the other actor's partition already, it waits, too. A message that
-    /// cannot be delivered is kept with this actor and shown in its description.
+    /// The call returns when the message is recorded, and waits if too many messages are pending for the
+    /// target's partition. An undeliverable message is stored with the sender and listed in its description.
     /// - Parameters:
-    ///   - delay: it is not taken earlier than that after its arrival.
-    ///   - priority: 0 to 9; a message of a higher priority is taken first.
-    ///   - deduplicationKey: nothing is put into the queue if one with this key was in the last 24 hours.
+    ///   - name: A name that is unique within its scope.
+    ///   - body: The message.
+    ///   - queue: The target's queue.
+    ///   - kind: The target's kind, as a key path into the registry.
+    ///   - key: The target's key.
+    ///   - delay: The minimum time before the message is delivered.
+    ///   - priority: A value from 0 to 9. Higher priorities are delivered first.
+    ///   - deduplicationKey: The message is ignored if the queue received this key in the last 24 hours.
     public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
         of kind: KeyPath<R, Other>, _ key: String..., delay: Duration = .zero, priority: UInt8 = 0,
@@ -27,13 +31,12 @@ extension Workflow {
         try await driver.send(name, in: scope, post)
     }
 
-    /// Performs an action or a query of another actor, which is made if it is absent, exactly once, and
-    /// returns what it returns (W60). Waits as long as it takes, hibernated like any wait.
+    /// Calls an action or a query of another actor exactly once. Creates that actor if necessary.
     ///
     /// ```swift
     /// let total = try await workflow.call("count", \Shop.counter, "a") { $0.increment(4) }
     /// ```
-    /// - Throws: the `ActorError` that the other actor answers with, recorded like a result.
+    /// - Throws: The `ActorError` that the other actor returns, which is recorded like a result.
     @discardableResult
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: String...,
@@ -47,8 +50,7 @@ extension Workflow {
         return try record(of: name).read(Output.self, from: output)
     }
 
-    /// The same; nil when no answer has come in that time. The action may be performed all the same, before
-    /// or after that.
+    /// Calls another actor, and returns `nil` after the timeout. The action can still execute in that case.
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration,
         action: (ActionsOf<Other>) -> ActionCall<Output>

@@ -1,19 +1,21 @@
 import WorkflowCore
 
-/// What an iteration of a loop decides.
+/// The outcome of a loop iteration: repeat, or finish with a result.
 public enum LoopStep<Result: Sendable>: Sendable {
     case again
     case done(Result)
 }
 
 extension LoopStep where Result == NoOutput {
-    /// The loop is over, and has no result.
+    /// Finishes the loop without a result.
     public static var done: LoopStep { .done(NoOutput()) }
 }
 
 extension Workflow {
-    /// Repeats the body for ever; only an error ends it. Each iteration is a scope of its own, finished ones
-    /// are pruned from the history, and a restart goes on in the iteration that it left (W40).
+    /// Repeats the body until it throws.
+    ///
+    /// Each iteration is a separate scope. Old iterations are pruned from the history, and replay resumes in
+    /// the current iteration.
     public mutating func loop(
         _ name: String, _ body: (inout Workflow<Definition>) async throws -> Void
     ) async throws -> Never {
@@ -30,8 +32,7 @@ extension Workflow {
         }
     }
 
-    /// Repeats the body until it is done, carrying a state from one iteration to the next (W40). The state is
-    /// recorded at the end of each iteration.
+    /// Repeats the body until it returns `.done`, and records `state` after each iteration.
     @discardableResult
     public mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
         _ name: String, state: LoopState,
@@ -63,7 +64,7 @@ extension Workflow {
         }
     }
 
-    /// Repeats the body until it is done, without a state of its own (W40).
+    /// Repeats the body until it returns `.done`.
     ///
     /// ```swift
     /// let label = try await workflow.loop("until-printed") { loop in

@@ -1,6 +1,6 @@
 import WorkflowCore
 
-/// Why an `attempt` has failed: a step, a join or a race that came to no good end (W44).
+/// The failure of a step, a join or a race inside an `attempt`.
 public enum AttemptFailure: Error, Sendable, CustomStringConvertible {
     case step(StepFailure)
     case branches(BranchesFailed)
@@ -14,21 +14,20 @@ public enum AttemptFailure: Error, Sendable, CustomStringConvertible {
 }
 
 extension Workflow {
-    /// Marks how far back a failure of the run reaches: what has completed before it is not undone (W50).
-    /// Without any, everything is.
+    /// Marks all earlier steps as final, so that a later failure does not compensate them.
     ///
-    /// In a branch of a join or a race it counts for that branch alone.
+    /// A checkpoint inside a branch applies only to that branch.
     public mutating func rollbackCheckpoint(_ name: String) async throws {
         try await driver.checkpoint(name, in: scope)
     }
 
-    /// Runs a part of the workflow whose failure is a value (W44).
+    /// Runs a part of the workflow, and returns the failure of a step, a join or a race as a value.
     ///
-    /// Only the end of a step, a join or a race without success is caught; every other error goes on as it
-    /// is. The body is executed again on each replay, like the code around it.
+    /// Other errors propagate.
     /// - Parameters:
-    ///   - name: unique in its scope; the operations of the body are found below it.
-    ///   - rollback: undo first what completed steps of the body did, the last one first.
+    ///   - name: A name that is unique within its scope.
+    ///   - rollback: Whether to compensate the completed steps of `body` after a failure.
+    ///   - body: The code to run. It executes again on every replay.
     public mutating func attempt<Value: Sendable>(
         _ name: String, rollback: Bool = false,
         _ body: (inout Workflow<Definition>) async throws -> Value

@@ -2,19 +2,20 @@ import ClientProtocol
 import Identifiers
 import WorkflowCore
 
-/// What becomes of a run that another one has started, when that one ends.
+/// The effect on a child run when its parent ends.
 public enum EndOfParent: Sendable {
-    /// It goes on.
+    /// The child continues.
     case isIgnored
-    /// It is cancelled, and what its steps did is undone.
+    /// The child is compensated and cancelled.
     case cancels
 }
 
 /// Runs of other actors (W60).
 extension Workflow {
-    /// Starts the run of another actor: exactly once, over crashes and moves of either side. Nothing happens
-    /// if an actor with that key exists, with one exception: if a rewind or a restart of this run repeats the
-    /// operation that created the child, the child's run restarts with the given input.
+    /// Creates another actor and starts its run, exactly once.
+    ///
+    /// The call does nothing if that actor exists, with one exception: if a rewind or a restart of this run
+    /// repeats the operation that created the child, the child restarts with the given input.
     ///
     /// ```swift
     /// try await workflow.start("ship", \Shop.shipment, "order-1", input: address, endOfParent: .cancels)
@@ -30,9 +31,8 @@ extension Workflow {
         try await driver.start(name, in: scope, call, endsWithParent: endOfParent == .cancels)
     }
 
-    /// Waits until the run of another actor has ended, hibernated like any wait.
-    /// - Returns: what that run has returned.
-    /// - Throws: the `ActorError` `run_failed` or `run_cancelled`, recorded like a result.
+    /// Waits for the run of another actor, and returns its result.
+    /// - Throws: The `ActorError` `run_failed` or `run_cancelled`, which is recorded like a result.
     @discardableResult
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: String...
@@ -44,14 +44,14 @@ extension Workflow {
         return try record(of: name).read(Other.RunOutput.self, from: output)
     }
 
-    /// The same for a run that returns nothing.
+    /// Waits for the run of another actor that has no result.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: String...
     ) async throws where Other.RunOutput == Void {
         _ = try await end(name, of: try ActorAddress.of(kind, key), within: nil)
     }
 
-    /// The same; nil when the run has not ended in that time.
+    /// Waits for the run of another actor, and returns its result or `nil` after the timeout.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration
     ) async throws -> Other.RunOutput? where Other.RunOutput: Codable & Sendable {
@@ -59,7 +59,7 @@ extension Workflow {
             .map { try record(of: name).read(Other.RunOutput.self, from: $0) }
     }
 
-    /// The same for a run that returns nothing: whether it has ended in that time.
+    /// Waits for the run of another actor, and returns whether it ended before the timeout.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration
     ) async throws -> Bool where Other.RunOutput == Void {
@@ -84,8 +84,7 @@ extension Workflow {
         return output
     }
 
-    /// Ends the run of another actor, which stays.
-    /// - Parameter rollback: what its steps did is undone first.
+    /// Cancels the run of another actor. With `rollback`, its steps are compensated first.
     public mutating func cancelRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., rollback: Bool = false
     ) async throws {

@@ -2,19 +2,19 @@ import TimeAndChance
 import WorkflowCore
 
 extension Workflow {
-    /// Performs an effect: asynchronous, touches the outside world, may run more than once, its result is
-    /// recorded once (W10). Retries happen underneath, by default until it succeeds; what is thrown here is
-    /// final (W16).
+    /// Performs a side effect, retries it on failure, and records its result.
     ///
+    /// The effect runs at least once. Use `StepAttempt.idempotencyKey` to make it safe to repeat.
     /// - Parameters:
-    ///   - name: unique in its scope; the step is found under it on each replay (W1).
-    ///   - retry: when a failed attempt is tried again.
-    ///   - retryIf: called with an attempt's error; false makes it final.
-    ///   - timeout: how long one attempt may take; nil for no limit (W15).
-    ///   - ephemeral: do not wait for the record; it rides with the next one (W4).
-    ///   - rollback: undoes the effect, given its result, if the run fails later on (W50, W51). It is a step
-    ///     of its own, tried again like any, under its own idempotency key.
-    /// - Throws: `StepFailure`.
+    ///   - name: Identifies the step in the history. It must be unique within its scope.
+    ///   - retry: The retry policy. The default retries indefinitely.
+    ///   - retryIf: Receives the error of an attempt. Return `false` to fail the step immediately.
+    ///   - timeout: The time limit of one attempt, or `nil` for no limit.
+    ///   - ephemeral: Whether to continue without waiting for the result to commit.
+    ///   - effect: The side effect.
+    ///   - rollback: Reverses the effect if the run fails later. It is retried like a step and has its own
+    ///     idempotency key.
+    /// - Throws: ``StepFailure`` when no retries remain.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
@@ -30,9 +30,10 @@ extension Workflow {
         return try record(of: name).value(of: result, as: Value.self)
     }
 
-    /// An effect without a result.
-    /// - Parameter rollbackOnFailure: undo it also if the step fails itself, because it may have happened in
-    ///   part (W54).
+    /// Performs a side effect that has no result.
+    ///
+    /// With `rollbackOnFailure`, the step is compensated even if it fails, because it may have had a partial
+    /// effect.
     public mutating func step(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), ephemeral: Bool = false, rollbackOnFailure: Bool = false,
@@ -48,8 +49,7 @@ extension Workflow {
                 rollsBackFailure: rollbackOnFailure))
     }
 
-    /// An effect, and the turn that commits its result: both are recorded together, the turn runs exactly
-    /// once (W18).
+    /// Performs a side effect, then commits its result together with a turn that runs exactly once.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
@@ -65,7 +65,7 @@ extension Workflow {
         return try record(of: name).value(of: result, as: Value.self)
     }
 
-    /// An effect without a result, and the turn that commits that it happened (W18).
+    /// Performs a side effect that has no result, then commits a turn that runs exactly once.
     public mutating func step(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), _ effect: @escaping @Sendable () async throws -> Void,
@@ -79,8 +79,8 @@ extension Workflow {
                 rollback: Self.undoing(rollback)))
     }
 
-    /// Changes the actor: synchronous, atomic, exactly once (W20). Returns what the body returns, recorded.
-    /// - Throws: what the body throws; then nothing is changed and nothing recorded.
+    /// Changes the actor in one turn, exactly once, and records the result.
+    /// - Throws: The error of `body`. Nothing is changed or recorded in that case.
     @discardableResult
     public mutating func turn<Value: Codable & Sendable>(
         _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
@@ -90,7 +90,7 @@ extension Workflow {
         return try record(of: name).value(of: result, as: Value.self)
     }
 
-    /// Changes the actor; the body returns nothing.
+    /// Changes the actor in one turn, exactly once.
     public mutating func turn(
         _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) async throws {
@@ -104,7 +104,7 @@ extension Workflow {
                 }, answering: nil))
     }
 
-    /// Changes the actor and completes a message with what the body returns, in one commit (W33).
+    /// Changes the actor and replies to a message with the result of `body`, in one commit.
     @discardableResult
     public mutating func turn<Body, Reply>(
         _ name: String, answering message: Message<Body, Reply>,

@@ -1,6 +1,6 @@
 import WorkflowCore
 
-/// What an operation of an earlier release was; see `Workflow.removed`.
+/// The type of an operation that you removed from a workflow.
 public enum RemovedOperation: Sendable {
     case step, turn, sleep, next, loop, join, race, attempt, call, send, checkpoint, version
 
@@ -23,26 +23,25 @@ public enum RemovedOperation: Sendable {
 }
 
 extension Workflow {
-    /// Which version of the code this run follows from here on: `latest` for one that gets here now, what it
-    /// was then for one that got here earlier, and 1 for one that had passed this place before the code
-    /// asked (W70).
+    /// Returns the code version that this run follows from this point.
+    ///
+    /// The first visit records `latest`, and every replay returns that value. A run that passed this point
+    /// before the call existed gets 1.
     ///
     /// ```swift
     /// if try await workflow.version("fraud-check", latest: 2) > 1 {
     ///     try await workflow.step("check") { … }
     /// }
     /// ```
-    /// - Parameter name: unique in its scope, like that of an operation.
     public mutating func version(_ name: String, latest: Int) async throws -> Int {
         let version = try await driver.version(name, in: scope, latest: UInt64(clamping: max(1, latest)))
         return Int(clamping: version)
     }
 
-    /// Says that an operation is gone which an earlier release had in this scope, so that runs that have it
-    /// in their history go on. It stands before the next operation, until no such run is left.
+    /// Skips a recorded operation that the code no longer contains.
     ///
-    /// What undoes a step goes with its code: a run that fails and still has to undo it waits for code that
-    /// can.
+    /// Keep this call in place of the operation until no run has it in its history. A run that must
+    /// compensate a removed step waits for code that has the step's `rollback:` closure.
     public mutating func removed(_ name: String, was operation: RemovedOperation) async throws {
         try await driver.leaveOut(name, operation.kind, in: scope)
     }

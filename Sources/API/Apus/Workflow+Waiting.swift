@@ -8,23 +8,24 @@ import Foundation
 #endif
 
 extension Workflow {
-    /// Waits that long, through restarts, without using memory or a thread once the actor hibernates (W30,
-    /// W35). The deadline is recorded on the first visit; a past one passes at once.
+    /// Waits for a duration, across restarts and hibernation.
+    ///
+    /// The deadline is recorded when the run first reaches this call.
     public mutating func sleep(_ name: String, for duration: Duration) async throws {
         try await driver.sleep(name, in: scope, until: .after(duration))
     }
 
-    /// Waits until that time.
+    /// Waits until a time, across restarts and hibernation.
     public mutating func sleep(_ name: String, until time: Timestamp) async throws {
         try await driver.sleep(name, in: scope, until: .at(time))
     }
 
-    /// Waits until that date.
+    /// Waits until a date, across restarts and hibernation.
     public mutating func sleep(_ name: String, until date: Date) async throws {
         try await sleep(name, until: Timestamp(date))
     }
 
-    /// Takes the oldest message of a queue, waiting for one as long as it takes (W31).
+    /// Takes the oldest message of a queue, and waits until there is one.
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
     ) async throws -> Message<Body, Reply> {
@@ -32,7 +33,7 @@ extension Workflow {
         return try Message(taken[0], node: node, index: 0, record(of: name))
     }
 
-    /// Takes the oldest message of a queue, or returns nil when none has come in that time (W32).
+    /// Takes the oldest message of a queue, or returns `nil` after the timeout.
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
     ) async throws -> Message<Body, Reply>? {
@@ -40,7 +41,7 @@ extension Workflow {
         return try taken.first.map { try Message($0, node: node, index: 0, record(of: name)) }
     }
 
-    /// Takes the oldest message of two queues, in order of arrival over both (W32).
+    /// Takes the oldest message of two queues.
     public mutating func next<BodyA, ReplyA, BodyB, ReplyB>(
         _ name: String, from first: KeyPath<Definition.Queues, QueueOf<BodyA, ReplyA>>,
         _ second: KeyPath<Definition.Queues, QueueOf<BodyB, ReplyB>>
@@ -52,7 +53,7 @@ extension Workflow {
             : .second(try Message(taken[0], node: node, index: 0, record(of: name)))
     }
 
-    /// Takes up to `limit` messages, as soon as there is one; none after the timeout (W32).
+    /// Takes up to `limit` messages as soon as there is one, or returns an empty array after the timeout.
     public mutating func batch<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         within timeout: Duration? = nil

@@ -2,11 +2,21 @@ import Identifiers
 import TimeAndChance
 import WorkflowCore
 
-/// The way to do durable things, given to an actor's `run`.
+/// The durable operations that are available to an actor's `run` method.
 ///
-/// It is passed `inout` and cannot be copied, so that one scope has one operation under way: the compiler
-/// refuses an outer workflow inside a loop's body or inside of an effect. A helper takes `inout
-/// Workflow<Self>`, too.
+/// Each operation has a name that is unique within its scope, and its result is recorded in the run's
+/// history. After a crash, `run` executes again and recorded operations return their stored results. Code
+/// between operations must therefore be deterministic.
+///
+/// ```swift
+/// func run(_ workflow: inout Workflow<Self>) async throws {
+///     try await workflow.step("welcome") { try await sendMail("welcome") }
+///     try await workflow.sleep("three-days", for: .days(3))
+///     try await workflow.step("tips") { try await sendMail("tips") }
+/// }
+/// ```
+///
+/// A workflow cannot be copied or captured. Pass it to helper functions as `inout Workflow<Self>`.
 public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
     let instance: TypedInstance<Definition>
     let driver: any RunDriver
@@ -28,12 +38,12 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         self.path = path
     }
 
-    /// The key of the actor.
+    /// The actor's key.
     public var key: ActorKey { driver.address.key }
 
-    /// What was given at creation; nil if nothing was.
-    /// - Throws: if the type has changed since in a way that JSON cannot bridge. Then the run is
-    ///   `stalled` until the node is started with code that fits, whatever this code does about the error.
+    /// The input that was passed when the actor was created, or `nil` if there was none.
+    /// - Throws: An error if the stored input cannot be decoded. The run then stalls until you deploy
+    ///   compatible code, even if you catch the error.
     public var input: Definition.Input? {
         get throws {
             guard let input = driver.input else { return nil }
@@ -43,27 +53,28 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         }
     }
 
-    /// The actor's state as it is now; it changes only in a turn. On a replay it is the latest state, not the
-    /// one of that time: let a `turn` return what a decision rests on, because what it returned is recorded.
+    /// The actor's latest state.
+    ///
+    /// During replay, this is still the latest state. To branch on the state, return the value from a `turn`,
+    /// which records it.
     public var state: Definition.State { instance.state }
 
-    /// The time of the last recorded operation that this run has passed, the same on each replay (W8). A
-    /// branch of a join or a race has its own.
+    /// The time of the last recorded operation in this branch, which is the same on every replay.
     public var now: Timestamp { driver.historyTime(in: branch) }
 
-    /// A random UUID (version 4), the same on each replay (W8).
+    /// Returns a random version 4 UUID that is the same on every replay.
     public mutating func uuid() -> String {
         var generator = nextGenerator()
         return SessionID.random(using: &generator).description
     }
 
-    /// A random number, the same on each replay (W8).
+    /// Returns a random integer that is the same on every replay.
     public mutating func random(in range: ClosedRange<Int>) -> Int {
         var generator = nextGenerator()
         return Int.random(in: range, using: &generator)
     }
 
-    /// A random number from 0 up to 1, the same on each replay (W8).
+    /// Returns a random number in `0..<1` that is the same on every replay.
     public mutating func random() -> Double {
         var generator = nextGenerator()
         return Double.random(in: 0..<1, using: &generator)

@@ -2,15 +2,14 @@ import Apus
 import ClientProtocol
 
 extension ActorReference {
-    /// Waits until the actor's run has ended, over lost connections and changes of owner.
+    /// Waits for the actor's run across reconnections and failovers, and returns its result.
     ///
     /// ```swift
     /// try await client.order("o-1").create(.init(items: ["lamp"]))
     /// let receipt = try await client.order("o-1").awaitRun()
     /// ```
-    /// - Returns: what `run` has returned.
-    /// - Throws: a `RunFailure` if the run has failed or was cancelled, and `actor.not_found` if there is no
-    ///   such actor.
+    /// - Throws: `RunFailure` if the run failed or was cancelled, and `actor.not_found` if there is no such
+    ///   actor.
     @discardableResult
     public func awaitRun() async throws -> Definition.RunOutput
     where Definition.RunOutput: Codable & Sendable {
@@ -20,7 +19,7 @@ extension ActorReference {
             ?? PayloadCoding.decode(Definition.RunOutput.self, from: Payload.null.bytes)
     }
 
-    /// The same for a run that returns nothing.
+    /// Waits for a run that has no result.
     public func awaitRun() async throws where Definition.RunOutput == Void { _ = try await end() }
 
     /// The event that tells of the end.

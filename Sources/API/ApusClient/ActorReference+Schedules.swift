@@ -3,7 +3,7 @@ import ClientProtocol
 import TimeAndChance
 
 extension ActorReference {
-    /// What comes to the actor by itself, the next one first. Neither wakes nor creates it.
+    /// Returns the actor's schedules, ordered by their next time, without waking or creating the actor.
     public func schedules() async throws -> [ActorSchedule] {
         let document = try await unwrapped { () async throws(ClientError) in
             try await connection.describe(address)
@@ -11,7 +11,7 @@ extension ActorReference {
         return try PayloadCoding.decode(ScheduledActor.self, from: document.bytes).schedules ?? []
     }
 
-    /// The last hundred times that one of the actor's schedules came true, the latest first.
+    /// Returns the last 100 firings of the actor's schedules, newest first.
     public func firings() async throws -> [ActorFiring] {
         let document = try await unwrapped { () async throws(ClientError) in
             try await connection.firings(address)
@@ -20,7 +20,7 @@ extension ActorReference {
     }
 }
 
-/// An action that comes to its actor by itself.
+/// A scheduled action.
 public struct ActorSchedule: Decodable, Hashable, Sendable {
     public var name: String
     public var action: String
@@ -30,7 +30,7 @@ public struct ActorSchedule: Decodable, Hashable, Sendable {
     public var next: Timestamp
 }
 
-/// One time that a schedule has come true.
+/// One firing of a schedule.
 public struct ActorFiring: Decodable, Hashable, Sendable {
     public var schedule: String
     public var action: String
@@ -39,7 +39,7 @@ public struct ActorFiring: Decodable, Hashable, Sendable {
     public var endedAt: Timestamp?
     /// `running`, `completed`, `failed` or `skipped`.
     public var status: String
-    /// Why it failed.
+    /// The reason that the firing failed.
     public var reason: String?
 }
 

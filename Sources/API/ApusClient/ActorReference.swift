@@ -3,10 +3,10 @@ import ClientProtocol
 import ClientRouting
 import Identifiers
 
-/// One actor, seen from outside. Its actions and queries are called like methods.
+/// A reference to one actor, whose actions and queries you call as methods.
 ///
-/// Every call throws `ActorError` if the actor or its node answers with an error, and `ClientError` if there
-/// is no answer.
+/// Each call throws `ActorError` if the actor or its node returns an error, and `ClientError` if there is no
+/// response.
 @dynamicMemberLookup
 public struct ActorReference<Definition: DurableActor>: Sendable {
     public let address: ActorAddress
@@ -54,13 +54,13 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// What the compiler finds for a name that the kind does not declare, to say so.
+    /// Produces a compiler error for an action that the kind does not declare.
     @available(*, unavailable, message: "the kind has no action with this name and input type")
     @_disfavoredOverload
     public subscript(dynamicMember name: String) -> UndeclaredAction { UndeclaredAction() }
 
-    /// Makes the actor if it is absent.
-    /// - Returns: whether it was made now; the input is used only then.
+    /// Creates the actor if it does not exist.
+    /// - Returns: Whether the actor was created. Otherwise the input is ignored.
     @discardableResult
     public func create(_ input: Definition.Input? = nil) async throws -> Bool {
         let payload = try input.map { Payload(try PayloadCoding.encode($0)) }
@@ -69,11 +69,13 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }.isNew
     }
 
-    /// Puts a message into a queue; returns its number when it is durable (A31).
+    /// Sends a message, and returns its sequence number when it is durable.
     /// - Parameters:
-    ///   - delay: it is not taken earlier than that.
-    ///   - priority: 0 to 9; a message of a higher priority is taken first.
-    ///   - deduplicationKey: a second message with this key, within 24 hours, changes nothing.
+    ///   - body: The message.
+    ///   - queue: The queue.
+    ///   - delay: The minimum time before the message is delivered.
+    ///   - priority: A value from 0 to 9. Higher priorities are delivered first.
+    ///   - deduplicationKey: The message is ignored if the queue received this key in the last 24 hours.
     @discardableResult
     public func send<Body, Reply>(
         _ body: Body, to queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, delay: Duration = .zero,
@@ -88,7 +90,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// Puts a message into a queue and waits until it is completed, however long that takes (W33).
+    /// Sends a message, and waits for its reply without a time limit.
     public func request<Body, Reply>(
         _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
     ) async throws -> Reply {
@@ -96,8 +98,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         return reply
     }
 
-    /// Puts a message into a queue and waits for its completion at most that long; nil is a timeout. The
-    /// message stays in the queue.
+    /// Sends a message, and returns its reply or `nil` after the timeout. The message stays in the queue.
     public func request<Body, Reply>(
         _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
     ) async throws -> Reply? {
@@ -115,10 +116,10 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         return try answer.map { try PayloadCoding.decode(Reply.self, from: $0.bytes) }
     }
 
-    /// The events of that name from now on, over lost connections too (A40).
+    /// Subscribes to an event. The subscription is renewed after a lost connection.
     ///
-    /// It fails with `ClientError.actor` if the node refuses, and with `ClientError.slowConsumer` if more
-    /// events wait than the configuration allows.
+    /// The sequence throws `ClientError.actor` if the node rejects the subscription, and
+    /// `ClientError.slowConsumer` if too many events are unread.
     public func events<Value>(
         _ event: KeyPath<Definition.Events, Event<Value>>
     ) -> some AsyncSequence<Value, any Error> & Sendable {
@@ -134,7 +135,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// The actor's state and how its run stands. Neither wakes nor creates it.
+    /// Returns the actor's state and run status, without waking or creating the actor.
     public func snapshot() async throws -> ActorSnapshot<Definition.State> {
         let document = try await unwrapped { () async throws(ClientError) in
             try await connection.describe(address)
@@ -142,9 +143,11 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         return try PayloadCoding.decode(ActorSnapshot.self, from: document.bytes)
     }
 
-    /// Does something to the actor or its run, as an operator:
-    /// `try await client.order("order-123").steer(.recover, by: "ada")`.
-    /// - Parameter person: who it is, for whoever looks at the actor later.
+    /// Applies a management command to the actor or its run, and records `person` as its author.
+    ///
+    /// ```swift
+    /// try await client.order("order-123").steer(.recover, by: "ada")
+    /// ```
     @discardableResult
     public func steer(
         _ command: Steering.Command, by person: String = ""
@@ -154,13 +157,13 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// Ends the actor and deletes its data (A2).
+    /// Destroys the actor and deletes its data.
     public func destroy() async throws {
         try await unwrapped { () async throws(ClientError) in try await connection.destroy(address) }
     }
 }
 
-/// An actor as its node describes it.
+/// An actor's state and run status at one moment.
 public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
     public struct Run: Decodable, Sendable {
         public struct Failure: Decodable, Sendable {
@@ -168,32 +171,32 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
             public var message: String
         }
 
-        /// A command that somebody gave.
+        /// A management command that the run received.
         public struct Command: Decodable, Sendable {
-            /// When, as RFC 3339.
+            /// The time of the command, in RFC 3339 format.
             public var at: String
             public var command: String
             public var by: String?
             public var outcome: String
         }
 
-        /// One of the states of W80, such as `running`, `waiting` or `completed`.
+        /// The run's status, such as `running`, `waiting` or `completed`.
         public var status: String
-        /// Since when, as RFC 3339.
+        /// The time at which the run entered its status, in RFC 3339 format.
         public var since: String
         public var waitingFor: String?
-        /// Why it is stalled, or parked.
+        /// The reason that the run is stalled or parked.
         public var reason: String?
         public var failure: Failure?
-        /// One sentence on why the run stands where it does; nil from a node of an earlier release.
+        /// A one-sentence explanation of the status, or `nil` if the node is too old to provide it.
         public var explanation: String?
-        /// The last commands that people gave, oldest first; nil if there were none.
+        /// The latest management commands, oldest first, or `nil` if there were none.
         public var steering: [Command]?
     }
 
     public var state: State
     public var run: Run?
-    /// Whether it is in memory.
+    /// Whether the actor is in memory.
     public var awake: Bool
 }
 
@@ -234,7 +237,7 @@ extension BoundAction where Input == NoInput {
     public func callAsFunction() async throws -> Output { try await call(.null) }
 }
 
-/// Stands for an action that no kind declares.
+/// A placeholder for an action that no kind declares.
 public struct UndeclaredAction: Sendable {
     @discardableResult
     public func callAsFunction(_ input: any Sendable...) async throws -> NoOutput { NoOutput() }

@@ -5,10 +5,9 @@ import NIOCore
 import Synchronization
 
 extension ApusConnection {
-    /// Performs an action or a query; creates the actor if it is absent.
-    /// - Parameters:
-    ///   - input: one JSON value.
-    ///   - timeout: the configuration's if nil.
+    /// Calls an action or a query with a JSON input. Creates the actor if necessary.
+    ///
+    /// A `nil` timeout selects the configuration's timeout.
     public func call(
         _ actor: ActorAddress, _ action: String, _ input: Payload = .null, timeout: Duration? = nil
     ) async throws(ClientError) -> Payload {
@@ -18,7 +17,7 @@ extension ApusConnection {
         return output
     }
 
-    /// Enqueues a message; returns its number in the actor when it is durable.
+    /// Sends a message, and returns its sequence number when it is durable.
     @discardableResult
     public func send(
         _ actor: ActorAddress, _ queue: String, _ body: Payload, options: MessageOptions = MessageOptions(),
@@ -31,9 +30,9 @@ extension ApusConnection {
         return id
     }
 
-    /// Enqueues a message and waits for its completion, over lost connections too.
-    /// - Parameter timeout: after that long the answer is nil and the message stays; nil: no limit.
-    /// - Returns: the response; nil if the time was over first.
+    /// Sends a message, and returns its reply or `nil` after the timeout.
+    ///
+    /// The message stays in its queue after a timeout. A `nil` timeout means no limit.
     public func request(
         _ actor: ActorAddress, _ queue: String, _ body: Payload, options: MessageOptions = MessageOptions(),
         timeout: Duration? = nil
@@ -50,9 +49,8 @@ extension ApusConnection {
         }
     }
 
-    /// Makes the actor.
-    /// - Parameter ifAbsent: an actor that exists already is fine; otherwise it is `actor.duplicate_key`.
-    /// - Returns: whether it was made now, and its description as a JSON object.
+    /// Creates the actor. Unless `ifAbsent` is set, an existing actor causes `actor.duplicate_key`.
+    /// - Returns: Whether the actor was created, and its description as a JSON object.
     @discardableResult
     public func create(
         _ actor: ActorAddress, input: Payload? = nil, ifAbsent: Bool = false, timeout: Duration? = nil
@@ -62,7 +60,7 @@ extension ApusConnection {
         return (isNew, description)
     }
 
-    /// What is known of the actor and its run, as a JSON object. Neither wakes nor creates it.
+    /// Returns the actor's description as a JSON object, without waking or creating the actor.
     public func describe(_ actor: ActorAddress, timeout: Duration? = nil) async throws(ClientError) -> Payload
     {
         guard case .document(let document) = try await perform(actor, .get, timeout) else {
@@ -71,7 +69,7 @@ extension ApusConnection {
         return document
     }
 
-    /// The history of the actor's run, as a JSON object. Neither wakes nor creates it.
+    /// Returns the run's history as a JSON object, without waking or creating the actor.
     public func history(_ actor: ActorAddress, timeout: Duration? = nil) async throws(ClientError) -> Payload
     {
         guard case .document(let document) = try await perform(actor, .history, timeout) else {
@@ -80,7 +78,7 @@ extension ApusConnection {
         return document
     }
 
-    /// What came of the actor's schedules, as a JSON object. Neither wakes nor creates it.
+    /// Returns the recent schedule firings as a JSON object, without waking or creating the actor.
     public func firings(_ actor: ActorAddress, timeout: Duration? = nil) async throws(ClientError) -> Payload
     {
         let operation = RequestFrame.Operation.call(
@@ -91,13 +89,12 @@ extension ApusConnection {
         return document
     }
 
-    /// Ends the actor and deletes its data.
+    /// Destroys the actor and deletes its data.
     public func destroy(_ actor: ActorAddress, timeout: Duration? = nil) async throws(ClientError) {
         guard case .destroyed = try await perform(actor, .destroy, timeout) else { throw .unexpectedReply }
     }
 
-    /// Does something to the actor or its run, as an operator. A node that does not know the command answers
-    /// `actor.action_not_found`.
+    /// Applies a management command. A node that does not support it returns `actor.action_not_found`.
     @discardableResult
     public func steer(
         _ actor: ActorAddress, _ steering: Steering, timeout: Duration? = nil
@@ -127,13 +124,11 @@ extension ApusConnection {
         return try result.get()
     }
 
-    /// Begins a request without a task: for callers that keep many under way.
-    /// - Parameters:
-    ///   - timeout: nil: none.
-    ///   - reply: called exactly once, on the connection's event loop or, if the request is refused at once,
-    ///     on the
-    ///     caller's thread; it must not block.
-    /// - Returns: the request's id for `cancel`; nil if it was refused at once.
+    /// Starts a request without a task, for callers that have many requests pending.
+    ///
+    /// `reply` is called exactly once and must not block. It runs on the connection's event loop, or on the
+    /// caller's thread if the request is rejected immediately. A `nil` timeout means no limit.
+    /// - Returns: An identifier for `cancel`, or `nil` if the request was rejected immediately.
     @discardableResult
     public func submit(
         _ actor: ActorAddress, _ operation: RequestFrame.Operation, timeout: Duration? = nil,
@@ -161,19 +156,15 @@ extension ApusConnection {
         }
     }
 
-    /// Ends a request of `submit`: its reply is `cancelled` unless it came before.
+    /// Cancels a request from `submit`. Its reply is `cancelled`, unless it has already arrived.
     public func cancel(_ id: UInt64) {
         decide { core, now, effects in core.giveUp(id, .cancelled, now: now, &effects) }
     }
 
-    /// The events of that name, from the moment the node has the subscription, over lost connections too.
-    /// Of events that happen while the connection is down, those come that the actor keeps.
+    /// Subscribes to an event. The subscription is renewed after a lost connection.
     ///
-    /// The stream fails if the node refuses the subscription or the reader is too slow, and ends when the
-    /// client closes.
-    /// - Parameters:
-    ///   - event: one that the kind declares, or `ClientWire.changes`.
-    ///   - position: of the last event that the caller has; what the actor keeps of later ones comes first.
+    /// Retained events after `position` are delivered first. The stream throws if the node rejects the
+    /// subscription or the reader is too slow, and it ends when the connection is closed.
     public func events(
         _ actor: ActorAddress, _ event: String, after position: String? = nil
     ) -> AsyncThrowingStream<EventDelivery, any Error> {

@@ -6,16 +6,11 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// A client's way to one node or to a cluster, for any number of actors and callers: untyped requests and
-/// events.
+/// An untyped connection to a node or a cluster, for any number of actors and callers.
 ///
-/// It is connected to any of its nodes first, learns from it where actors live, and then sends each request
-/// to the node that owns its actor, over a connection of its own; a node whose address cannot be reached from
-/// here is served through another one. A lost connection is replaced by another node's at once, and made
-/// again with growing, jittered pauses. What was under way is then asked again under its first sequence, so
-/// that it is recognised wherever it was executed already (A13, A63), and subscriptions are renewed.
-///
-/// Requests that are under way at the same time have no order among each other.
+/// The connection discovers the cluster and sends each request to the owner of its actor, or through another
+/// node if the owner is unreachable. After a failure, it reconnects, renews subscriptions and resends pending
+/// requests, each of which takes effect only once. Concurrent requests have no defined order.
 public final class ApusConnection: Sendable {
     struct State {
         var core: RoutingCore
@@ -41,11 +36,9 @@ public final class ApusConnection: Sendable {
     let configuration: ClientConfiguration
     private let logger: Logger
 
-    /// Prepares a connection to one node, and to the others of its cluster by way of it; the first request or
-    /// `connect()` makes it.
-    /// - Parameters:
-    ///   - session: the scope of the request sequences; a new random one unless a former session is to go on.
-    ///   - group: the threads to run on.
+    /// Creates a connection to one node and its cluster. The first request, or `connect()`, opens it.
+    ///
+    /// Pass `session` only to continue an earlier session.
     public convenience init(
         host: String, port: Int, configuration: ClientConfiguration = .init(), session: SessionID? = nil,
         group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
@@ -56,13 +49,11 @@ public final class ApusConnection: Sendable {
             group: group, logger: logger)
     }
 
-    /// Prepares a connection to a cluster; the first request or `connect()` makes it.
-    /// - Parameters:
-    ///   - nodes: `http://HOST:PORT` of some of its nodes, of which one has to be there; the others are
-    ///     learned from it.
-    ///   - session: the scope of the request sequences; a new random one unless a former session is to go on.
-    ///   - group: the threads to run on.
-    /// - Throws: `ClientConfigurationError` for an address that is none, and for no address at all.
+    /// Creates a connection to a cluster. The first request, or `connect()`, opens it.
+    ///
+    /// `nodes` contains URLs in the form `http://HOST:PORT`. Pass `session` only to continue an earlier
+    /// session.
+    /// - Throws: ``ClientConfigurationError`` if a URL is invalid or the list is empty.
     public convenience init(
         nodes: [String], configuration: ClientConfiguration = .init(), session: SessionID? = nil,
         group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
@@ -100,7 +91,7 @@ public final class ApusConnection: Sendable {
     public var session: SessionID { state.withLock { $0.core.ledger.session } }
     public var status: ConnectionStatus { state.withLock { $0.core.status } }
 
-    /// The status now and each later one; ends after `closed`.
+    /// The current status and each later one. The stream ends after `closed`.
     public var statuses: AsyncStream<ConnectionStatus> {
         AsyncStream(bufferingPolicy: .bufferingNewest(16)) { continuation in
             let id = state.withLock { state in
@@ -117,13 +108,13 @@ public final class ApusConnection: Sendable {
         }
     }
 
-    /// Begins to connect, and keeps at it until `close`.
+    /// Starts connecting, and reconnects until you call `close`.
     public func connect() {
         guard status == .idle else { return }
         decide { core, now, effects in core.connect(now: now, &effects) }
     }
 
-    /// Ends all connections. What waits for a reply fails with `closed`; subscriptions end.
+    /// Closes all connections. Pending requests fail with `closed`, and subscriptions end.
     public func close() async {
         let channels = state.withLock { $0.sockets.values.map(\.channel) }
         decide { core, _, effects in core.close(&effects) }

@@ -4,8 +4,7 @@ import ClientRouting
 import Identifiers
 import Logging
 
-/// A typed client for the actors of a registry: the same declarations that the node runs name what can be
-/// called.
+/// A client whose kinds, actions, queues and events are typed by a registry.
 ///
 /// ```swift
 /// let client = try Client(Shop.self, nodes: ["http://a:7420", "http://b:7420"])
@@ -13,18 +12,21 @@ import Logging
 /// try await client.order("order-123").send(.init(approved: true), to: \.approval)
 /// ```
 ///
-/// It sends each request to the node that owns its actor, goes to another node when one is lost, and repeats
-/// what was under way with the same sequence, so that a change happens once (A13, A60, A63).
+/// The client sends each request to the node that owns the actor. If that node fails, the client resends
+/// pending requests to another node, and each takes effect only once. Share one client between tasks.
 @dynamicMemberLookup
 public final class Client<R: Registry>: Sendable {
-    /// The untyped connection underneath, for status and for kinds that are not in the registry.
+    /// The underlying untyped connection, which provides the status and access to other kinds.
     public let connection: ApusConnection
     private let names = RegistryTable<R>.shared
 
+    /// Creates a client that connects to a node on its first request.
     /// - Parameters:
-    ///   - registry: its type is all that is needed; no actor of it runs here.
-    ///   - node: `http://HOST:PORT` of a node.
-    /// - Throws: `ClientConfigurationError` for an address that is none.
+    ///   - registry: The registry's type. No actors run in the client.
+    ///   - node: The node's URL, as `http://HOST:PORT`.
+    ///   - configuration: The token, timeouts and limits.
+    ///   - logger: The logger.
+    /// - Throws: ``ClientConfigurationError`` if the URL is invalid.
     public init(
         _ registry: R.Type = R.self, node: String = "http://127.0.0.1:7420",
         configuration: ClientConfiguration = .init(), logger: Logger = Logger(label: "apus.client")
@@ -32,11 +34,13 @@ public final class Client<R: Registry>: Sendable {
         connection = try ApusConnection(nodes: [node], configuration: configuration, logger: logger)
     }
 
+    /// Creates a client that connects to a cluster on its first request.
     /// - Parameters:
-    ///   - registry: its type is all that is needed; no actor of it runs here.
-    ///   - nodes: `http://HOST:PORT` of some nodes of a cluster, of which one has to be there; the others are
-    ///     learned from it.
-    /// - Throws: `ClientConfigurationError` for an address that is none, and for no address at all.
+    ///   - registry: The registry's type. No actors run in the client.
+    ///   - nodes: The URLs of some nodes, as `http://HOST:PORT`. The client discovers the others.
+    ///   - configuration: The token, timeouts and limits.
+    ///   - logger: The logger.
+    /// - Throws: ``ClientConfigurationError`` if a URL is invalid or the list is empty.
     public init(
         _ registry: R.Type = R.self, nodes: [String], configuration: ClientConfiguration = .init(),
         logger: Logger = Logger(label: "apus.client")
@@ -44,7 +48,7 @@ public final class Client<R: Registry>: Sendable {
         connection = try ApusConnection(nodes: nodes, configuration: configuration, logger: logger)
     }
 
-    /// The kind under the name of a registry's property.
+    /// Returns the kind that a registry property names.
     public subscript<Definition: DurableActor>(
         dynamicMember path: KeyPath<R, Definition>
     ) -> KindReference<Definition> {
@@ -52,23 +56,24 @@ public final class Client<R: Registry>: Sendable {
             name: Result { () throws(ActorError) in try names.name(of: path) }, connection: connection)
     }
 
-    /// Ends the connection; whoever waits gets `ClientError.closed`.
+    /// Closes the connection. Pending requests fail with `ClientError.closed`.
     public func close() async { await connection.close() }
 }
 
-/// An address of a node that cannot be used.
+/// The error for an invalid node URL.
 public struct ClientConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String
 }
 
-/// A kind of actor at a node; a key makes it an actor.
+/// A reference to a kind. Call it with a key to get an actor.
 public struct KindReference<Definition: DurableActor>: Sendable {
     /// A failure for a registry that does not store the kind.
     let name: Result<String, ActorError>
     let connection: ApusConnection
 
-    /// The actor under that key, one to eight parts. It need not exist yet. Where the key breaks a limit of
-    /// `ActorKey`, each request to the actor fails with `request.malformed`, which says so.
+    /// Returns a reference to the actor with this key of one to eight parts. The actor need not exist.
+    ///
+    /// If the key is invalid, every request fails with `request.malformed`.
     public func callAsFunction(_ key: String...) -> ActorReference<Definition> {
         ActorReference(kind, ActorKey(unchecked: key), connection)
     }
@@ -79,7 +84,7 @@ public struct KindReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// The actor under a key that was checked already.
+    /// Returns a reference to the actor with a validated key.
     public func callAsFunction(_ key: ActorKey) throws -> ActorReference<Definition> {
         ActorReference(.success(try kind.get()), key, connection)
     }

@@ -1,28 +1,27 @@
 import ClientProtocol
 
-/// What can be set about a client's connection.
+/// The settings of a client.
 public struct ClientConfiguration: Sendable {
-    /// What lets the client in, where the nodes ask for a token.
+    /// The access token, for nodes that require authentication.
     public var accessToken: String?
-    /// Requests that wait for their reply. One more fails with `ClientError.tooManyRequests`.
+    /// The maximum number of pending requests. Further requests fail with `ClientError.tooManyRequests`.
     public var pendingMax = 10_000
-    /// Events of one subscription that its reader has not taken. One more ends the subscription (A42).
+    /// The maximum number of unread events. A subscription that exceeds it ends.
     public var bufferedEventsMax = 1024
-    /// How long a call may take if it does not say.
+    /// The default request timeout.
     public var timeout: Duration = .seconds(60)
-    /// The first pause before connecting again; it doubles up to `backoffMax`, and half of it is random
-    /// (A63).
+    /// The first reconnection delay. It doubles up to `backoffMax`, with 50% jitter.
     public var backoffMin: Duration = .milliseconds(250)
     public var backoffMax: Duration = .seconds(30)
-    /// How long one attempt to connect may take.
+    /// The timeout of one connection attempt.
     public var connectTimeout: Duration = .seconds(10)
-    /// A silent connection is pinged after this long, and given up after as long again.
+    /// The silence after which a connection is pinged. It is closed after the same time again.
     public var heartbeat: Duration = .seconds(30)
-    /// The same while requests wait there and there is another node to go to.
+    /// Replaces `heartbeat` while requests are pending and another node is available.
     public var probe: Duration = .seconds(2)
-    /// Connections to the nodes of a cluster at a time. What belongs to further nodes is passed on by these.
+    /// The maximum number of connections. Requests for other nodes are forwarded.
     public var connectionsMax = 64
-    /// How long a connection beside the last one stays without requests and subscriptions.
+    /// The idle time after which a connection is closed, unless it is the last one.
     public var idle: Duration = .seconds(60)
 
     public init() {}

@@ -6,27 +6,28 @@ import Identifiers
 import NIOHTTP1
 import Synchronization
 
-/// What came of a command for many actors.
+/// The outcome of a management command for many actors.
 public struct SteeringReport: Sendable {
-    /// How many actors the command has changed.
+    /// The number of actors that the command changed.
     public var changed: Int = 0
-    /// How many had nothing to do.
+    /// The number of actors that needed no change.
     public var unchanged: Int = 0
-    /// The actors that have refused it, with their reasons.
+    /// The errors of the actors that rejected the command.
     public var refused: [ActorKey: ActorError] = [:]
 }
 
 extension KindReference {
-    /// Gives a command to all actors of the kind that fit, as an operator:
-    /// `try await client.order.steer(.recover, status: ["failed"], older: .seconds(3_600))`.
+    /// Applies a management command to all matching actors of this kind, once each.
     ///
-    /// It lists the actors page by page, and asks each one as `ActorReference.steer` does: a request that
-    /// is lost with its node is repeated, and takes effect once.
+    /// ```swift
+    /// try await client.order.steer(.recover, status: ["failed"], older: .hours(1))
+    /// ```
     /// - Parameters:
-    ///   - status: of the runs; by default those for which the command is meant.
-    ///   - older: only runs that have been at their status for so long.
-    ///   - person: who it is, for whoever looks at the actors later.
-    ///   - progress: hears of each actor.
+    ///   - command: The command.
+    ///   - status: The run statuses to select. The default is the statuses to which the command applies.
+    ///   - older: Selects only runs that have had their status for this long.
+    ///   - person: The author to record.
+    ///   - progress: Called with the outcome for each actor.
     @discardableResult
     public func steer(
         _ command: Steering.Command, status: [String] = [], older: Duration? = nil, by person: String = "",

@@ -1,7 +1,7 @@
 import Apus
 import ClientProtocol
 
-/// HTTP for the effects of steps: calls that may be cancelled at any moment.
+/// An HTTP client for steps, whose requests can be cancelled at any moment.
 ///
 /// ```swift
 /// let receipt: Receipt = try await workflow.step("charge") {
@@ -9,21 +9,21 @@ import ClientProtocol
 /// }
 /// ```
 ///
-/// A `POST` or `PATCH` takes the idempotency key of the step along, as the header `Idempotency-Key`, so that
-/// the service recognises a repeated attempt. Connections are kept and used again. No redirect is followed,
-/// and no proxy asked.
+/// `POST` and `PATCH` requests carry the step's key in the `Idempotency-Key` header. Connections are reused.
+/// Redirects and proxies are not supported.
 public enum HTTP {
-    /// Asks for a resource.
-    /// - Parameter timeout: for the whole call; a step's own limit counts as well. Nil for none.
-    /// - Throws: `HTTPStatusError` for any status but 2xx, `HTTPCallError` if there was no answer.
+    /// Sends a `GET` request.
+    ///
+    /// `timeout` covers the whole request, in addition to the step's own timeout.
+    /// - Throws: ``HTTPStatusError`` for a status outside 2xx, and ``HTTPCallError`` if there is no response.
     public static func get(
         _ url: String, headers: [String: String] = [:], timeout: Duration? = defaultTimeout
     ) async throws -> HTTPAnswer {
         try await successful(HTTPCall("GET", url, headers: headers, timeout: timeout))
     }
 
-    /// Sends a value as JSON.
-    /// - Throws: as `get`.
+    /// Sends a `POST` request with a JSON body.
+    /// - Throws: ``HTTPStatusError`` or ``HTTPCallError``.
     @discardableResult
     public static func post(
         _ url: String, json: some Encodable & Sendable, headers: [String: String] = [:],
@@ -32,8 +32,8 @@ public enum HTTP {
         try await successful(HTTPCall("POST", url, json: json, headers: headers, timeout: timeout))
     }
 
-    /// Sends nothing but the request itself.
-    /// - Throws: as `get`.
+    /// Sends a `POST` request without a body.
+    /// - Throws: ``HTTPStatusError`` or ``HTTPCallError``.
     @discardableResult
     public static func post(
         _ url: String, headers: [String: String] = [:], timeout: Duration? = defaultTimeout
@@ -41,8 +41,8 @@ public enum HTTP {
         try await successful(HTTPCall("POST", url, headers: headers, timeout: timeout))
     }
 
-    /// Replaces a resource by a value as JSON.
-    /// - Throws: as `get`.
+    /// Sends a `PUT` request with a JSON body.
+    /// - Throws: ``HTTPStatusError`` or ``HTTPCallError``.
     @discardableResult
     public static func put(
         _ url: String, json: some Encodable & Sendable, headers: [String: String] = [:],
@@ -51,8 +51,8 @@ public enum HTTP {
         try await successful(HTTPCall("PUT", url, json: json, headers: headers, timeout: timeout))
     }
 
-    /// Changes a resource by a value as JSON.
-    /// - Throws: as `get`.
+    /// Sends a `PATCH` request with a JSON body.
+    /// - Throws: ``HTTPStatusError`` or ``HTTPCallError``.
     @discardableResult
     public static func patch(
         _ url: String, json: some Encodable & Sendable, headers: [String: String] = [:],
@@ -61,8 +61,8 @@ public enum HTTP {
         try await successful(HTTPCall("PATCH", url, json: json, headers: headers, timeout: timeout))
     }
 
-    /// Deletes a resource.
-    /// - Throws: as `get`.
+    /// Sends a `DELETE` request.
+    /// - Throws: ``HTTPStatusError`` or ``HTTPCallError``.
     @discardableResult
     public static func delete(
         _ url: String, headers: [String: String] = [:], timeout: Duration? = defaultTimeout
@@ -70,13 +70,13 @@ public enum HTTP {
         try await successful(HTTPCall("DELETE", url, headers: headers, timeout: timeout))
     }
 
-    /// Performs any call, and returns the answer whatever its status is.
-    /// - Throws: `HTTPCallError` if there was no answer, `CancellationError` if the task was cancelled.
+    /// Sends any request, and returns the response regardless of its status.
+    /// - Throws: ``HTTPCallError`` if there is no response, and `CancellationError` if the task is cancelled.
     public static func send(_ call: HTTPCall) async throws -> HTTPAnswer {
         try await HTTPServers.shared.perform(call)
     }
 
-    /// What an answer may take if nobody says otherwise.
+    /// The default request timeout.
     public static let defaultTimeout = Duration.seconds(300)
 
     private static func successful(_ call: HTTPCall) async throws -> HTTPAnswer {

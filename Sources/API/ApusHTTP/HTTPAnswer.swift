@@ -1,9 +1,9 @@
 import Apus
 
-/// What a service answered.
+/// An HTTP response.
 public struct HTTPAnswer: Sendable {
     public var status: Int
-    /// In their order; a name may come more than once.
+    /// The headers in their original order. A name can occur more than once.
     public var headers: [(name: String, value: String)]
     public var body: [UInt8]
 
@@ -13,15 +13,15 @@ public struct HTTPAnswer: Sendable {
         self.body = body
     }
 
-    /// The first header of that name, in any case.
+    /// Returns the first header with this name, ignoring case.
     public func header(_ name: String) -> String? {
         headers.first { $0.name.lowercased() == name.lowercased() }?.value
     }
 
     public var text: String { String(decoding: body, as: UTF8.self) }
 
-    /// The body as a value.
-    /// - Throws: `Unretryable` if it is none: the call has happened, and the same answer would come again.
+    /// Decodes the body as JSON.
+    /// - Throws: `Unretryable` if decoding fails, because a retry would receive the same response.
     public func json<Value: Decodable>(_ type: Value.Type = Value.self) throws -> Value {
         do { return try PayloadCoding.decode(type, from: body) } catch {
             throw Unretryable("cannot decode the response as \(type): \(error)")

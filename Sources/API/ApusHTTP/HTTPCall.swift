@@ -5,12 +5,12 @@ public struct HTTPCall: Sendable {
     public var method: String
     /// Begins with `http://` or `https://`.
     public var url: String
-    /// Sent besides those that every request has.
+    /// Headers to send in addition to the standard ones.
     public var headers: [String: String]
     public var body: [UInt8]
-    /// For the whole call; nil for no limit.
+    /// The timeout of the whole request, or `nil` for no limit.
     public var timeout: Duration?
-    /// An answer may be this large.
+    /// The maximum size of the response.
     public var answerBytesMax = 64 << 20
 
     public init(

@@ -1,13 +1,13 @@
 import Apus
 import HTTPCalls
 
-/// Why there is no answer. Worth another attempt.
+/// The reason that a request received no response. A step retries these errors.
 public enum HTTPCallError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// There was no connection: the request was certainly not performed.
+    /// No connection was established, so the request was not executed.
     case unreachable(String)
-    /// The connection ended before the answer: whether the request was performed is unknown.
+    /// The connection closed before the response. The request may have been executed.
     case brokenOff(String)
-    /// As `brokenOff`, by the call's own limit.
+    /// The request timed out and may have been executed.
     case timedOut
 
     init(_ failure: HTTPFailure) {

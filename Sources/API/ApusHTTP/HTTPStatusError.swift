@@ -1,12 +1,13 @@
 import Apus
 
-/// A service has answered with another status than 2xx.
+/// The error for a response whose status is outside 2xx.
 ///
-/// What a repetition cannot mend ends the step at once: 3xx and 4xx, except those that ask for patience.
+/// The statuses 408, 425, 429 and 5xx are retried, as is 409 on a repeated attempt. Other statuses fail the
+/// step immediately.
 public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
     public var status: Int
     public var method: String
-    /// Without its query, which may hold secrets.
+    /// The URL without its query, which can contain secrets.
     public var url: String
     public var answer: HTTPAnswer
     /// Which attempt of a step it was; 1 outside of steps.

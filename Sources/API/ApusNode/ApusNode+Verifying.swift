@@ -2,9 +2,9 @@ import ActorHost
 import Apus
 import Foundation
 
-/// A stored run that a program cannot go on with.
+/// A stored run whose history is incompatible with a program.
 public struct RunMisfit: Hashable, Sendable, CustomStringConvertible {
-    /// The actor, as lists show it.
+    /// The actor's address.
     public var actor: String
     public var reason: String
 
@@ -12,15 +12,15 @@ public struct RunMisfit: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension ApusNode {
-    /// Lets the code of a registry go over stored runs, without any effect, and says which of them would
-    /// stall or fail.
+    /// Replays saved runs without side effects, and returns the runs that would stall or fail.
     ///
     /// ```swift
-    /// @Test func oldOrdersGoOn() async throws {
-    ///     #expect(try await ApusNode.misfits(of: Shop(), file: "Tests/orders.jsonl").isEmpty)
-    /// }
+    /// let incompatible = try await ApusNode.misfits(of: Shop(), file: "Tests/runs.jsonl")
+    /// #expect(incompatible.isEmpty)
     /// ```
-    /// - Parameter file: what `apus runs save` has written.
+    /// - Parameters:
+    ///   - registry: The code to check.
+    ///   - file: The path of a file that `apus runs save` wrote.
     public static func misfits(of registry: some Registry, file: String) async throws -> [RunMisfit] {
         try await check(registry, file).misfits
     }

@@ -8,15 +8,14 @@ import Glibc
 import Darwin
 #endif
 
-/// Log lines as JSON, an object each, for programs that collect them. They go where text goes: to the
-/// standard error.
+/// A log handler that writes one JSON object per line to standard error.
 public struct JSONLogHandler: LogHandler {
     private let label: String
     public var logLevel = Logger.Level.notice
     public var metadata: Logger.Metadata = [:]
     public var metadataProvider: Logger.MetadataProvider?
 
-    /// - Parameter provider: adds what is true where a line is written, such as `ApusNode.stepMetadata`.
+    /// Creates a handler, optionally with a metadata provider such as `ApusNode.stepMetadata`.
     public init(label: String, metadataProvider provider: Logger.MetadataProvider? = nil) {
         self.label = label
         metadataProvider = provider
@@ -61,7 +60,7 @@ public struct JSONLogHandler: LogHandler {
 }
 
 extension ApusNode {
-    /// What the log lines of a step say of it: its actor, its path in the run, and the number of the attempt.
+    /// A metadata provider that adds the current actor, step and attempt number to log messages.
     ///
     /// ```swift
     /// LoggingSystem.bootstrap(

@@ -18,8 +18,7 @@ final class CrashPlan: Sendable {
 #if canImport(Testing)
 import Testing
 
-/// Runs a test once as it is, and then again and again: its nodes crash after the first record, then after
-/// the second, and so on until no record is left.
+/// A trait that runs a test once without crashes, and once with a crash after each record.
 public struct CrashingTrait: TestTrait, TestScoping {
     /// More records than that are a test that does not end.
     private static let recordsMax = 1_000
@@ -47,7 +46,7 @@ public struct CrashingTrait: TestTrait, TestScoping {
 }
 
 extension Trait where Self == CrashingTrait {
-    /// The test must pass whenever its nodes crash: it runs once for each record that they write.
+    /// Runs the test once without crashes, and once with a crash after each record that its nodes write.
     ///
     /// ```swift
     /// @Test(.crashingAfterEachRecord) func campaign() async throws { … }

@@ -44,7 +44,7 @@ struct Rest {
     }
 }
 
-/// A node does not come to rest.
+/// The error that a test node throws if it does not become idle in time.
 public struct NodeIsBusy: Error, CustomStringConvertible {
     public let description: String
 

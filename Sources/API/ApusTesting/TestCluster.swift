@@ -6,8 +6,7 @@ import Foundation
 import Logging
 import TimeAndChance
 
-/// Several nodes for tests in one process, which share the actors: a node can be killed, and others go on
-/// with what it had. Data and clock are those of a `TestNode`.
+/// Several in-memory nodes in one process, for testing failovers in virtual time.
 ///
 /// ```swift
 /// @Test(arguments: 1...20) func orders(seed: UInt64) async throws {
@@ -19,20 +18,20 @@ import TimeAndChance
 /// }
 /// ```
 public final class TestCluster<R: Registry>: Sendable {
-    /// Calls the actors, wherever they are.
+    /// A client that is connected to the cluster.
     public let client: Client<R>
     private let hosts: SharedHosts
     private let gateway: ClientGateway
     private let rest: Rest
 
+    /// Starts a cluster.
     /// - Parameters:
-    ///   - registry: the actors, with whatever fakes they are to use.
-    ///   - nodes: how many there are, 2 to 16.
-    ///   - seed: decides which node has which actors, and who takes over.
-    ///   - start: the time at which the nodes begin.
-    ///   - patience: how long the machine may take for what is under way, before a test that waits for it
-    ///     fails.
-    ///   - logger: says nothing below `critical` unless another one is given.
+    ///   - registry: The actors, with any fake dependencies.
+    ///   - nodes: The number of nodes, from 2 to 16.
+    ///   - seed: Determines the placement of actors and the outcome of failovers.
+    ///   - start: The initial virtual time.
+    ///   - patience: The real time that `settle` and `advance` wait for work to finish.
+    ///   - logger: The logger. The default logs only critical messages.
     public init(
         _ registry: R, nodes: Int = 3, seed: UInt64 = 0,
         startingAt start: Date = Date(timeIntervalSince1970: 1_800_000_000),
@@ -59,31 +58,30 @@ public final class TestCluster<R: Registry>: Sendable {
         hosts.end()
     }
 
-    /// Ends the nodes at once. Otherwise they end when the test lets go of them.
+    /// Stops the nodes immediately. Otherwise they stop when the test releases the cluster.
     public func stop() async { await Self.end(client, gateway, hosts) }
 
-    /// The nodes' time.
+    /// The current virtual time.
     public var now: Date { Date(hosts.clock.reading().wall) }
 
-    /// Lets time pass, from one thing that is due to the next, and waits each time until the nodes are at
-    /// rest.
-    /// - Throws: `NodeIsBusy` if something does not come to an end.
+    /// Advances virtual time, firing timers in order and settling after each one.
+    /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
     public func advance(by duration: Duration) async throws {
         try await rest.advance(by: duration, due: { nil }, move: { hosts.clock.advance(to: $0) })
     }
 
-    /// Waits until every run waits for a time, a message or a person.
-    /// - Throws: `NodeIsBusy` if something does not come to an end.
+    /// Waits until every run has ended or is waiting for a timer, a message or an operator.
+    /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
     public func settle() async throws { _ = try await rest.wait() }
 
-    /// The node that has the actor, from 0.
+    /// Returns the zero-based index of the node that owns an actor.
     public func owner<Definition: DurableActor>(of actor: ActorReference<Definition>) -> Int {
         hosts.owner(of: actor.address)
     }
 
-    /// Ends the process of a node at this moment. Others take its actors over. The last node stays.
+    /// Kills a node, whose actors move to the others. The last node cannot be killed.
     public func kill(_ node: Int) { hosts.kill(node) }
 
-    /// Starts a node again that was killed; it gets a share of the actors.
+    /// Restarts a killed node, which takes over a share of the actors.
     public func start(_ node: Int) { hosts.start(node) }
 }

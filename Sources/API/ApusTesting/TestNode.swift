@@ -9,7 +9,7 @@ import Logging
 import StoreInMemory
 import TimeAndChance
 
-/// A node for tests: its data is in memory, and its clock stands until the test moves it.
+/// An in-memory node whose time is frozen until the test advances it.
 ///
 /// ```swift
 /// @Test func campaign() async throws {
@@ -21,21 +21,21 @@ import TimeAndChance
 /// }
 /// ```
 ///
-/// Runs, timers, retries and hibernation take the node's time; the effects of steps take the machine's.
+/// Timers, retries, schedules and hibernation use virtual time. The closures of steps run in real time.
 public final class TestNode<R: Registry>: Sendable {
-    /// Calls the node's actors, over loopback.
+    /// A client that is connected to the node.
     public let client: Client<R>
     private let living: LivingHost
     private let faults = StepFaults()
     private let gateway: ClientGateway
     private let patience: Duration
 
+    /// Starts a node.
     /// - Parameters:
-    ///   - registry: the actors, with whatever fakes they are to use.
-    ///   - start: the time at which the node begins.
-    ///   - patience: how long the machine may take for what is under way, before a test that waits for it
-    ///     fails.
-    ///   - logger: says nothing below `critical` unless another one is given.
+    ///   - registry: The actors, with any fake dependencies.
+    ///   - start: The initial virtual time.
+    ///   - patience: The real time that `settle` and `advance` wait for work to finish.
+    ///   - logger: The logger. The default logs only critical messages.
     public init(
         _ registry: R, startingAt start: Date = Date(timeIntervalSince1970: 1_800_000_000),
         patience: Duration = .seconds(10), logger: Logger? = nil
@@ -60,16 +60,16 @@ public final class TestNode<R: Registry>: Sendable {
         living.end()
     }
 
-    /// Ends the node at once. Otherwise it ends when the test lets go of it.
+    /// Stops the node immediately. Otherwise it stops when the test releases it.
     public func stop() async { await Self.end(client, gateway, living) }
 
     // MARK: Time
 
-    /// The node's time.
+    /// The current virtual time.
     public var now: Date { Date(living.clock.reading().wall) }
 
-    /// Lets time pass, from one thing that is due to the next, and waits each time until the node is at rest.
-    /// - Throws: `NodeIsBusy` if something does not come to an end.
+    /// Advances virtual time, firing timers in order and settling after each one.
+    /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
     public func advance(by duration: Duration) async throws {
         try await rest.advance(
             by: duration, due: { faults.nextWake },
@@ -79,9 +79,10 @@ public final class TestNode<R: Registry>: Sendable {
             })
     }
 
-    /// Waits until every run waits for a time, a message or a person. What has not reached the node yet does
-    /// not count: await calls first.
-    /// - Throws: `NodeIsBusy` if something does not come to an end.
+    /// Waits until every run has ended or is waiting for a timer, a message or an operator.
+    ///
+    /// Await client calls first, because requests that have not reached the node are not considered.
+    /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
     public func settle() async throws { _ = try await rest.wait() }
 
     private var rest: Rest {
@@ -98,25 +99,25 @@ public final class TestNode<R: Registry>: Sendable {
 
     // MARK: Faults
 
-    /// Ends the node's process at this moment and starts the next one, on what was durable. What clients were
-    /// waiting for goes on.
+    /// Simulates a crash and a restart. Only durable data survives, and pending client calls continue.
     public func crash() { living.crash() }
 
-    /// Starts another program on the same data.
+    /// Simulates a crash, and restarts with another registry value on the same data.
     public func deploy(_ registry: R) throws { living.crash(into: try RegistryReader.kinds(of: registry)) }
 
-    /// Lets attempts of a step fail before their effect begins.
-    /// - Parameter step: its name, or its path if others have the same name.
+    /// Makes attempts of a step throw before its closure runs.
+    ///
+    /// Identify the step by its name, or by its path if the name is ambiguous.
     public func fail(step: String, with error: any Error, times: Int = 1) {
         faults.fail(step, error, times: times)
     }
 
-    /// Lets each attempt of a step take longer, in the node's time.
+    /// Delays each attempt of a step in virtual time.
     public func delay(step: String, by duration: Duration) { faults.delay(step, by: duration) }
 
     // MARK: Looking
 
-    /// The operations of an actor's run, one a line: `wait-3-days: sleep completed`.
+    /// Returns the operations of an actor's run, one on each line, such as `wait-3-days: sleep completed`.
     public func history<Definition: DurableActor>(
         of actor: ActorReference<Definition>
     ) async throws -> String {
