@@ -6,6 +6,10 @@ PAIRS ?= 10
 MINUTES ?= 10
 LAYOUT ?= three
 BACKUPS ?= backups
+LAST_RELEASE ?= 36ae3b2
+PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting
+# Test targets that need no sockets, child processes or long simulations.
+FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Identifiers|Linearizability|MeshProtocol|ReplicationRounds|Tidy|TimeAndChance)Tests\.
 DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev
 
 # The second one is what Debian calls it.
@@ -23,6 +27,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 
 .DEFAULT_GOAL := help
 .PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist format clean
+.PHONY: test-fast api-check docs
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check
 
 help: ## List the targets
@@ -44,6 +49,17 @@ test: deps lint ## Check the style, build, and run all tests
 	swift build --build-tests
 	./Scripts/count-instructions
 	./Scripts/run-tests
+
+test-fast: deps ## Run only the pure test suites, in parallel
+	swift test --disable-xctest --parallel --filter '$(FAST_TESTS)'
+
+api-check: deps ## Fail if the public API breaks programs written for LAST_RELEASE
+	swift package diagnose-api-breaking-changes $(LAST_RELEASE) $(addprefix --targets ,$(PUBLIC_MODULES))
+
+docs: deps ## Build the API reference in .build/docs
+	APUS_DOCS=1 swift package --allow-writing-to-directory .build/docs generate-documentation \
+		$(addprefix --target ,$(PUBLIC_MODULES)) --enable-experimental-combined-documentation \
+		--warnings-as-errors --output-path .build/docs
 
 lint: ## Report style violations without changing files
 	swift format lint --strict --parallel --recursive Package.swift Sources Tests Examples \

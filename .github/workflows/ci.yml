@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        goal: [test, api-check, docs]
+        goal: [test, api-check, check-apple, docs]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -53,3 +53,5 @@ jobs:
             swift build --target "$target"
           done
       - run: make test-fast
+      - name: Build the client for iOS
+        run: xcodebuild -scheme ApusClient -destination 'generic/platform=iOS' build
