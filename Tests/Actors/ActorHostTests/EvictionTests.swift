@@ -1,0 +1,48 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Testing
+import WorkflowTrials
+
+@Suite("Eviction above the limit of actors in memory") struct EvictionTests {
+    private static func figure(_ name: String, of node: HeldHost) async throws -> Int {
+        let parts = await node.host.status().text.split(separator: "\"\(name)\":")
+        return try #require(parts.last.flatMap { Int($0.prefix(while: \.isNumber)) })
+    }
+
+    /// Creates actors one at a time, so that each is idle before the next one is admitted.
+    private static func createIdle(_ keys: Range<Int>, on node: HeldHost) async throws {
+        for key in keys {
+            let target = try HeldHost.address("idle\(key)")
+            _ = try await node.host.perform(ActorRequest(target: target, operation: .getOrCreate(input: nil)))
+            await node.settle()
+        }
+    }
+
+    @Test("One admission evicts a constant number of actors")
+    func boundedWork() async throws {
+        let node = try HeldHost(liveActorsMax: 100)
+        try await Self.createIdle(0..<100, on: node)
+        #expect(try await Self.figure("hibernations", of: node) == 0)
+        for key in 100..<130 {
+            try await Self.createIdle(key..<key + 1, on: node)
+            #expect(99...101 ~= (try await Self.figure("actorsAwake", of: node)))
+        }
+        try await node.host.stop()
+    }
+
+    @Test("Busy actors do not keep eviction from reaching idle actors")
+    func busyActorsAreSkipped() async throws {
+        let node = try HeldHost(liveActorsMax: 150)
+        for key in 0..<140 {
+            let request = ActorRequest.Operation.request(
+                queue: "asks", body: Payload(#""x""#), timeoutMillis: nil)
+            try node.submit("waits", request, key: "busy\(key)")
+        }
+        await node.settle()
+        try await Self.createIdle(0..<200, on: node)
+        #expect(try await Self.figure("actorsAwake", of: node) <= 160)
+        #expect(node.arrivals.all.isEmpty)
+        node.host.abandon()
+    }
+}
