@@ -46,7 +46,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     private var isReading = false
     /// A kind decides about a frame. The connection reads no more, and later frames keep their order.
     private var awaitsVerdict = false
-    private var heldFrames = CircularBuffer<ClientFrame>(initialCapacity: 1)
+    private var heldFrames = CircularBuffer<(frame: ClientFrame, bytes: Int)>(initialCapacity: 1)
+    /// Runs while the session has paused reading.
+    private var pauseTimer: Scheduled<Void>?
 
     init(
         gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler,
@@ -98,6 +100,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         for subscription in remains.subscriptions { gateway.service.unsubscribe(subscription) }
         for question in mapQuestions.values { question.cancel() }
         mapQuestions = [:]
+        pauseTimer.take()?.cancel()
     }
 
     private func activityNow() -> ConnectionDeadlines.Activity {
@@ -160,12 +163,13 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
             }
             return close(CloseReason(code: error.closeCode, text: error.description))
         }
-        if awaitsVerdict { heldFrames.append(frame) } else { perform(frame) }
+        if awaitsVerdict { return heldFrames.append((frame, incoming.count)) }
+        perform(frame, bytes: incoming.count)
     }
 
-    private func perform(_ frame: ClientFrame) {
+    private func perform(_ frame: ClientFrame, bytes: Int) {
         if case .hello(_, _, let token?) = frame, !session.isGreeted { pass.show(token) }
-        switch session.received(frame) {
+        switch session.received(frame, bytes: bytes) {
         case .nothing: break
         case .send(let frame): append(frame)
         case .submit(let id, let request):
@@ -285,7 +289,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         case .verdict(let verdict, let then):
             awaitsVerdict = false
             then.value(verdict)
-            while !awaitsVerdict, phase == .open, let frame = heldFrames.popFirst() { perform(frame) }
+            while !awaitsVerdict, phase == .open, let held = heldFrames.popFirst() {
+                perform(held.frame, bytes: held.bytes)
+            }
         case .document: break
         }
     }
@@ -345,20 +351,30 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     }
 
     func read(context: ChannelHandlerContext) {
-        // While closing everything is read and thrown away, so that the peer's close frame is found.
-        if phase != .open || !awaitsVerdict && session.mayRead() {
-            context.read()
-        } else {
-            isReadPending = true
-        }
+        isReadPending = true
+        resumeReading()
     }
 
     private func resumeReading() {
-        guard isReadPending, let context, phase != .open || !awaitsVerdict && session.mayRead() else {
-            return
+        guard isReadPending, let context else { return }
+        // While closing everything is read and thrown away, so that the peer's close frame is found.
+        if phase == .open {
+            guard !awaitsVerdict else { return }
+            guard session.mayRead() else { return limitPause(on: context.eventLoop) }
         }
+        pauseTimer.take()?.cancel()
         isReadPending = false
         context.read()
+    }
+
+    private func limitPause(on loop: any EventLoop) {
+        guard pauseTimer == nil else { return }
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        pauseTimer = loop.scheduleTask(in: TimeAmount(gateway.configuration.session.pauseMax)) {
+            bound.value.pauseTimer = nil
+            bound.value.session.pauseExpired()
+            bound.value.resumeReading()
+        }
     }
 
     // MARK: Endings

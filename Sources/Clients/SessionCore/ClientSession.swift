@@ -30,8 +30,7 @@ public struct ClientSession: Sendable {
     private let node: String
     private var session: SessionID?
     private var isStopping = false
-    /// nil until the host has given the request its token.
-    private var inFlight: [UInt64: RequestToken?] = [:]
+    private var inFlight: RequestTable
     public var subscriptions = SubscriptionTable()
     public var outbound: OutboundBudget
     private var isReadingPaused = false
@@ -41,6 +40,7 @@ public struct ClientSession: Sendable {
     public init(limits: SessionLimits, node: String) {
         self.limits = limits
         self.node = node
+        inFlight = RequestTable(limits: limits)
         outbound = OutboundBudget(limits: limits)
     }
 
@@ -48,7 +48,8 @@ public struct ClientSession: Sendable {
     public var inFlightCount: Int { inFlight.count }
 
     /// Decides on one frame of the client.
-    public mutating func received(_ frame: ClientFrame) -> Directive {
+    /// - Parameter bytes: the size of the message that carried the frame.
+    public mutating func received(_ frame: ClientFrame, bytes: Int = 0) -> Directive {
         guard let session else {
             guard case .hello(let version, let session, _) = frame else {
                 return .close(.violation("the first frame must be hello"))
@@ -62,10 +63,14 @@ public struct ClientSession: Sendable {
         case .hello: return .close(.violation("duplicate hello"))
         case .request(let id, let request):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
-            guard !mapQuestions.contains(id), inFlight.updateValue(nil, forKey: id) == nil else {
+            guard !mapQuestions.contains(id), !inFlight.contains(id) else {
                 return .close(.violation("request id \(id) is already in use"))
             }
-            return .submit(id: id, request.actorRequest(session: session))
+            let submitted = request.actorRequest(session: session)
+            guard inFlight.insert(id, submitted.operation, bytes: bytes) else {
+                return .send(.error(id: id, .tooManyWaiting(limits)))
+            }
+            return .submit(id: id, submitted)
         case .subscribe(let id, let address, let event, let position):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
             guard !subscriptions.contains(id) else {
@@ -79,11 +84,11 @@ public struct ClientSession: Sendable {
         case .cancel(let id):
             // A reply that is on its way crosses the cancellation; both sides ignore what they no longer
             // know.
-            guard let known = inFlight.removeValue(forKey: id), let token = known else { return .nothing }
+            guard let token = inFlight.remove(id)?.token else { return .nothing }
             return .abandon(token)
         case .map(let id, let after, let waitMillis):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
-            guard inFlight[id] == nil, !mapQuestions.contains(id) else {
+            guard !inFlight.contains(id), !mapQuestions.contains(id) else {
                 return .close(.violation("request id \(id) is already in use"))
             }
             guard mapQuestions.count < limits.mapQuestionsMax else {
@@ -97,11 +102,11 @@ public struct ClientSession: Sendable {
 
     /// The host has taken the request `id`.
     public mutating func submitted(id: UInt64, token: RequestToken) {
-        if inFlight[id] != nil { inFlight.updateValue(token, forKey: id) }
+        inFlight.set(token, of: id)
     }
 
     /// A reply came for `id`. False: nobody waits for it any more.
-    public mutating func replied(id: UInt64) -> Bool { inFlight.removeValue(forKey: id) != nil }
+    public mutating func replied(id: UInt64) -> Bool { inFlight.remove(id) != nil }
 
     /// The map came for `id`. False: nobody waits for it any more.
     public mutating func toldMap(id: UInt64) -> Bool { mapQuestions.remove(id) != nil }
@@ -109,27 +114,34 @@ public struct ClientSession: Sendable {
     /// Whether further bytes of the client may be read now. Stops at a limit, resumes at half of it.
     public mutating func mayRead() -> Bool {
         if isReadingPaused {
-            isReadingPaused = !(inFlight.count <= limits.inFlightMax / 2 && outbound.isLow)
+            isReadingPaused = !(inFlight.activeCount <= limits.inFlightMax / 2 && outbound.isLow)
         } else {
-            isReadingPaused = inFlight.count >= limits.inFlightMax || outbound.isFull
+            isReadingPaused = inFlight.activeCount >= limits.inFlightMax || outbound.isFull
         }
         return !isReadingPaused
+    }
+
+    /// Reading has been paused for `pauseMax`. The requests in progress count as waiting from now on, as far
+    /// as there is room, so that they do not block pings, cancellations and other requests.
+    public mutating func pauseExpired() {
+        // A client that does not read its responses gets no more room.
+        if outbound.isLow { inFlight.markAllWaiting() }
     }
 
     /// From now on requests are refused. The connection may close once `isDrained`.
     public mutating func stop() { isStopping = true }
 
-    public var isDrained: Bool { isStopping && inFlight.isEmpty && outbound.pendingFrames == 0 }
+    public var isDrained: Bool { isStopping && inFlight.count == 0 && outbound.pendingFrames == 0 }
 
     /// The connection is gone.
     public mutating func end() -> Remains {
         defer {
-            inFlight = [:]
+            inFlight = RequestTable(limits: limits)
             subscriptions = SubscriptionTable()
             mapQuestions = []
         }
         return Remains(
-            requests: inFlight.values.compactMap { $0 },
+            requests: inFlight.tokens,
             subscriptions: subscriptions.hosted)
     }
 }
@@ -149,6 +161,16 @@ extension ClientSession {
 }
 
 extension ActorError {
+    /// A connection has as many waiting requests as one connection may have. The request was not executed.
+    static func tooManyWaiting(_ limits: SessionLimits) -> ActorError {
+        ActorError(
+            "too_many_waiting",
+            """
+            a connection can have at most \(limits.waitingMax) waiting requests of \(limits.waitingBytesMax) \
+            bytes in total; the request was not executed, cancel some or open another connection
+            """, group: "session", metadata: ["limit": String(limits.waitingMax)])
+    }
+
     /// A connection asked for more subscriptions than one connection may have.
     public static func tooManySubscriptions(limit: Int) -> ActorError {
         ActorError(

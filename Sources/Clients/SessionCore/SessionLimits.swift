@@ -1,7 +1,14 @@
 /// What one client connection may take. Every queue of a connection has its bound here (A71).
 public struct SessionLimits: Hashable, Sendable {
-    /// Requests submitted and not yet answered. At this number the connection is not read any further.
+    /// Requests in progress, without those that count as waiting. At this number, reading pauses.
     public var inFlightMax = 1024
+    /// Requests that wait for a message's completion or a run's end, or that outlasted `pauseMax`. They do
+    /// not pause reading. One more request that would wait is rejected with `session.too_many_waiting`.
+    public var waitingMax = 16_384
+    /// The total size of the messages that carried the waiting requests.
+    public var waitingBytesMax = 1 << 30
+    /// How long requests in progress may pause reading before they count as waiting.
+    public var pauseMax: Duration = .milliseconds(250)
     /// Subscriptions of one connection. One more is answered with `session.too_many_subscriptions`.
     public var subscriptionsMax = 4096
     /// Questions for the map that are not answered yet. One more gets `node.overloaded`.

@@ -284,6 +284,26 @@ func counter(_ key: String...) -> ActorAddress {
         }
     }
 
+    @Test("Calls that do not end block neither a ping nor a later cancellation")
+    func slowCalls() async throws {
+        var configuration = GatewayConfiguration()
+        configuration.session.inFlightMax = 4
+        try await RunningGateway.with(configuration) { running in
+            let socket = try await RawWebSocket(running)
+            let hold = RequestFrame(target: counter("a"), operation: .call(action: "hold", input: .null))
+            for id in 1...4 { try await socket.send(.request(id: UInt64(id), hold)) }
+            await running.service.waitForRequests(4)
+            for id in 5...6 as ClosedRange<UInt64> {
+                try await socket.send(.ping(id: id))
+                #expect(try await socket.takeFrame() == .pong(id: id))
+            }
+            try await socket.send(.cancel(id: 1))
+            await running.service.waitUntil { happenings in
+                happenings.contains { if case .abandoned = $0 { true } else { false } }
+            }
+        }
+    }
+
     @Test("Stopping answers what is under way, then closes with 1001")
     func stopping() async throws {
         try await RunningGateway.with { running in
