@@ -17,6 +17,8 @@ package struct RequestLedger {
         var deadline: Duration?
         /// Where it is under way. At most at one place at a time: a change is never asked for twice at once.
         var link: LinkID?
+        /// When it was last sent.
+        var sentAt = Duration.zero
         /// How often it was sent on to another owner.
         var redirects = 0
         /// How often it was put off.

@@ -8,6 +8,8 @@ package struct RouteTable {
     /// Of the cluster's map; everything up to it is known.
     private(set) var version: UInt64 = 0
     private(set) var addresses: [NodeID: NodeAddress] = [:]
+    /// The nodes that are up.
+    private(set) var members: Set<NodeID> = []
     /// By partition.
     private var entries: [RoutingMap.Entry]
 
@@ -31,6 +33,7 @@ package struct RouteTable {
         }
         guard map.version >= version else { return }
         version = map.version
+        members = Set(map.nodes.map(\.node))
         addresses = [:]
         for node in map.nodes { addresses[node.node] = NodeAddress(node.address) }
     }
@@ -42,6 +45,7 @@ package struct RouteTable {
             entry.isNewer(than: entries[Int(entry.partition.rawValue)]) || !comparing
         else { return false }
         entries[Int(entry.partition.rawValue)] = entry
+        if let owner = entry.owner { members.insert(owner) }
         if let owner = entry.owner, addresses[owner] == nil { addresses[owner] = NodeAddress(address) }
         return true
     }

@@ -82,8 +82,11 @@ extension RoutingCore {
         }
         let before = table?.version
         if table == nil { table = RouteTable(map) } else { table?.take(map) }
-        links[id]?.askAt = before == table?.version ? now + settings.mapPause : now
+        let isNews = before != table?.version
+        // A new connection's first question does not wait for news, so its answer is no reason to pause.
+        links[id]?.askAt = isNews || hasSlowRequest && !link.isTrusted ? now : now + settings.mapPause
         trust(id, now, &effects)
+        if isNews { followFailover(now, &effects) }
         ask(now, &effects)
     }
 
@@ -120,14 +123,15 @@ extension RoutingCore {
 
     // MARK: The map
 
-    /// Keeps one question for news under way, at any node that tells the map.
+    /// Keeps one question for news in progress, or several at different nodes while a request is slow.
     mutating func ask(_ now: Duration, _ effects: inout [Effect]) {
         guard table != nil else { return }
         let tellers = links.filter { $0.value.tellsMap && $0.value.isUsable(at: now) }
-        guard !tellers.values.contains(where: { $0.question != nil }),
-            let id = tellers.filter({ $0.value.askAt.map { $0 <= now } ?? true }).keys.min()
-        else { return }
-        question(id, waits: true, now, &effects)
+        let asked = tellers.count { $0.value.question != nil && !isDown($0.key) }
+        let missing = (hasSlowRequest ? settings.watchersMax : 1) - asked
+        guard missing > 0 else { return }
+        let free = tellers.filter { $0.value.question == nil && $0.value.askAt.map { $0 <= now } ?? true }
+        for id in free.keys.sorted().prefix(missing) { question(id, waits: true, now, &effects) }
     }
 
     private mutating func question(
@@ -154,6 +158,7 @@ extension RoutingCore {
         if !waiting.isEmpty, links.values.contains(where: { $0.isUsable(at: now) }) {
             placeWaiting(now, &effects)
         }
+        watchSlowRequests(now, &effects)
         seek(now, &effects)
         ask(now, &effects)
         updateStatus(now, &effects)

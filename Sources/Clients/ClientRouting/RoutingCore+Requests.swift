@@ -65,6 +65,7 @@ extension RoutingCore {
                 return seek(now, &effects)
             }
             ledger.pending[id]?.link = link
+            ledger.pending[id]?.sentAt = now
             links[link]?.requests += 1
             links[link]?.usedAt = now
             effects.append(.send(link, ledger.frame(id, request, epoch: epoch, now: now)))
@@ -97,9 +98,11 @@ extension RoutingCore {
             }
             reach(owner.node, now, &effects)
         }
+        func rank(_ id: LinkID) -> Int { (isDown(id) ? 2 : 0) + (id == avoided ? 1 : 0) }
         var any: LinkID?
-        for (id, link) in links where link.isUsable(at: now) && id != avoided { any = min(any ?? id, id) }
-        if any == nil, let avoided, links[avoided]?.isUsable(at: now) == true { any = avoided }
+        for (id, link) in links where link.isUsable(at: now) {
+            if any.map({ (rank(id), id) < (rank($0), $0) }) ?? true { any = id }
+        }
         return any.map { ($0, nil) }
     }
 

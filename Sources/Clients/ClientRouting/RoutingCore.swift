@@ -37,6 +37,10 @@ package struct RoutingCore {
         package var mapWait: Duration = .seconds(25)
         /// Between two questions that brought nothing new, and after one that failed.
         package var mapPause: Duration = .seconds(1)
+        /// A request that has waited this long may be at a node that is silent or cut off. Such a node cannot
+        /// report its own failover, so the client then watches the map at `watchersMax` nodes.
+        package var slowAfter: Duration = .milliseconds(500)
+        package var watchersMax = 3
 
         package init() {}
     }
@@ -76,6 +80,8 @@ package struct RoutingCore {
     var waiting: Set<UInt64> = []
     /// Those that are put off, and until when.
     var delayed: [UInt64: Duration] = [:]
+    /// Whether a request had waited for `slowAfter` at the last tick.
+    var hasSlowRequest = false
     private var nextLink: UInt64 = 1
     /// A60; switched off by a simulation only, to show what it is for.
     package var comparesEpochs = true
@@ -187,7 +193,7 @@ package struct RoutingCore {
         open(address, now, &effects)
     }
 
-    private mutating func open(_ address: NodeAddress, _ now: Duration, _ effects: inout [Effect]) {
+    mutating func open(_ address: NodeAddress, _ now: Duration, _ effects: inout [Effect]) {
         guard links.count < settings.connectionsMax else { return }
         let link = LinkID(rawValue: nextLink)
         nextLink += 1

@@ -14,6 +14,8 @@ import { Routes, readMap } from "./routes.js"
 export class Atlas {
   /** @type {Routes | undefined} */
   routes
+  /** Whether a request has waited for `slowAfter`. */
+  hasSlowRequest = false
   /** The connection to each node. @type {Map<number, Link>} */
   #linkOf = new Map()
   /** Those that tell the map. @type {Set<Link>} */
@@ -41,6 +43,11 @@ export class Atlas {
     const place = this.routes?.addresses.get(owner.node)
     if (place && !link) this.#connections.reach(place)
     return undefined
+  }
+
+  /** Whether the connection leads to a node that the map does not show as up. @param {Link} link */
+  isDown(link) {
+    return link.node !== undefined && this.routes?.addresses.has(link.node) === false
   }
 
   // Getting to know a node
@@ -92,9 +99,17 @@ export class Atlas {
     if (this.routes) this.routes.take(map)
     else this.routes = new Routes(map)
     if (this.#isDirect) this.#connections.places.know(this.routes.addresses.values())
+    const isNews = before !== this.routes.version
+    // A new connection's first question does not wait for news, so its answer is no reason to pause.
+    const isUrgent = isNews || (this.hasSlowRequest && !link.isTrusted)
     this.#connections.trust(link)
     this.#connections.dispatcher?.follow(this.routes)
-    this.ask(before === this.routes.version ? this.#connections.world.settings.mapPause : 0)
+    if (isNews && this.#connections.usable.some(other => !this.isDown(other))) {
+      for (const other of this.#connections.links) {
+        if (this.isDown(other)) this.#connections.dispatcher?.evacuate(other)
+      }
+    }
+    this.ask(isUrgent ? 0 : this.#connections.world.settings.mapPause)
   }
 
   /** A node that runs alone, or is no member yet, or stops. @param {Link} link @param {ApusError} error */
@@ -170,7 +185,7 @@ export class Atlas {
   // News
 
   /**
-   * Keeps one question for news under way, at any node that tells the map.
+   * Keeps one question for news in progress, or several at different nodes while a request is slow.
    * @param {number} pause before it is asked
    */
   ask(pause = 0) {
@@ -179,9 +194,13 @@ export class Atlas {
       for (const link of this.#tellers) {
         if ((!link.isTrusted || !this.routes) && link.question === undefined) this.#question(link, 0)
       }
+      if (!this.routes) return
+      const { mapWait, watchersMax } = this.#connections.world.settings
       const tellers = [...this.#tellers].filter(link => link.isUsable)
-      if (!this.routes || tellers.length === 0 || tellers.some(link => link.question !== undefined)) return
-      this.#question(tellers[0], this.#connections.world.settings.mapWait)
+      const asked = tellers.filter(link => link.question !== undefined && !this.isDown(link)).length
+      const missing = Math.max(0, (this.hasSlowRequest ? watchersMax : 1) - asked)
+      const free = tellers.filter(link => link.question === undefined)
+      for (const link of free.slice(0, missing)) this.#question(link, mapWait)
     })
   }
 

@@ -74,7 +74,8 @@ export class Connections {
   choose(address, avoided) {
     const owner = this.atlas.owner(address)
     if (owner) return owner
-    const usable = this.usable
+    const up = this.usable.filter(other => !this.atlas.isDown(other))
+    const usable = up.length > 0 ? up : this.usable
     const link = usable.find(other => other !== avoided) ?? usable[0]
     return link && { link }
   }
@@ -178,6 +179,16 @@ export class Connections {
   reach(address) {
     const place = this.places.at(address)
     if (!place.link && place.retryAt <= this.world.clock.now()) this.#open(place)
+  }
+
+  /** Connects to more nodes and asks them for the map, because the node of a slow request may have failed. */
+  watchFailover() {
+    const { clock, settings } = this.world
+    if (!this.isActive || (this.atlas.routes?.addresses.size ?? 0) < 2) return
+    const missing = settings.watchersMax - [...this.links].filter(link => !this.atlas.isDown(link)).length
+    const ready = this.places.free.filter(place => place.retryAt <= clock.now())
+    for (const place of ready.slice(0, Math.max(0, missing))) this.#open(place)
+    this.atlas.ask()
   }
 
   /** @param {Place} place */

@@ -22,6 +22,8 @@ export class Dispatcher {
   /** Patient requests for which there is no room, and how many are at nodes. @type {Set<Request>} */
   #queued = new Set()
   #patient = 0
+  /** Cancels the next check for slow requests. @type {(() => void) | undefined} */
+  #cancelSlowCheck
 
   /**
    * @param {import("./session.js").Session} session
@@ -119,6 +121,11 @@ export class Dispatcher {
     for (const untie of exchange.ties) untie()
     if (exchange.sequence !== undefined) this.#session.done(exchange.sequence)
     this.#queued.delete(exchange)
+    if (this.#cancelSlowCheck && ![...this.#connections.links].some(link => link.requests > 0)) {
+      this.#cancelSlowCheck()
+      this.#cancelSlowCheck = undefined
+      this.#connections.atlas.hasSlowRequest = false
+    }
     if (!exchange.isPatient || this.#patient >= this.#world.settings.waitsMax) return
     for (const next of this.#queued) {
       this.#queued.delete(next)
@@ -150,9 +157,36 @@ export class Dispatcher {
       link.send(exchange.frame({ acknowledged: this.#session.acknowledged, epoch, now: clock.now() }))
       // Silence means something from now on.
       if (++link.requests === 1) link.watch()
+      exchange.sentAt = clock.now()
+      this.#cancelSlowCheck ??= clock.after(settings.slowAfter, () => this.#checkSlow())
     } else if (exchange instanceof Subscription) {
       link.send(exchange.frame())
     }
+  }
+
+  /** Makes the client watch the map at several nodes while a request is slow. */
+  #checkSlow() {
+    const { clock, settings } = this.#world
+    let oldest = Infinity
+    for (const exchange of this.#all) {
+      if (exchange instanceof Request && exchange.link) oldest = Math.min(oldest, exchange.sentAt)
+    }
+    const rest = oldest + settings.slowAfter - clock.now()
+    this.#cancelSlowCheck = rest === Infinity ? undefined
+      : clock.after(rest > 0 ? rest : settings.slowAfter, () => this.#checkSlow())
+    this.#connections.atlas.hasSlowRequest = rest <= 0
+    if (rest <= 0) this.#connections.watchFailover()
+  }
+
+  /**
+   * Moves requests and subscriptions away from a node that is down, before its connection times out.
+   * @param {Link} link
+   */
+  evacuate(link) {
+    for (const exchange of link.exchanges.values()) {
+      link.send(`{"type":"${exchange instanceof Request ? "cancel" : "unsubscribe"}","id":${exchange.id}}`)
+    }
+    this.lost(link)
   }
 
   /** @param {Exchange} exchange */

@@ -46,6 +46,8 @@ export class Request extends Exchange {
   sequence
   /** When nobody wants the reply any more. */
   deadline = Infinity
+  /** When it was last sent. */
+  sentAt = 0
   /** What has to be taken back at its end: the timer, the listener of a signal. @type {(() => void)[]} */
   ties = []
 

@@ -4,7 +4,7 @@ export const settings = {
   timeout: 60_000,
   /** Requests that wait for their replies. */
   requestsMax: 10_000,
-  /** Messages whose completion is waited for at nodes; more wait here. With 1024 a connection is full. */
+  /** Messages whose completion is waited for at nodes; more wait here. Nodes of 0.1 stop reading at 1024. */
   waitsMax: 900,
   /** Connections at a time. What belongs to further nodes is passed on by these. */
   connectionsMax: 16,
@@ -43,6 +43,12 @@ export const settings = {
   mapWait: 25_000,
   /** Between two such questions that brought nothing new. */
   mapPause: 1_000,
+  /**
+   * A request that has waited this long may be at a node that is silent or cut off. Such a node cannot report
+   * its own failover, so the client then watches the map at `watchersMax` nodes.
+   */
+  slowAfter: 500,
+  watchersMax: 3,
 }
 
 /** @typedef {typeof settings} Settings */
