@@ -31,7 +31,7 @@ package final class ProbeRun: Sendable {
     private let name: String
     private let stopping = Atomic<Bool>(false)
     private let recording = Mutex(())
-    private let turn = Atomic<Int>(0)
+    private let choice: Mutex<NodeChoice>
     private let clock = ContinuousClock()
     private let start: ContinuousClock.Instant
     /// Of the same moment as `start`; a clock that is set later does not bend the history.
@@ -44,6 +44,7 @@ package final class ProbeRun: Sendable {
                 host: $0.host, port: $0.port, token: NodeConnection.tokenOfEnvironment,
                 bodyBytesMax: 1 << 20)
         }
+        choice = Mutex(NodeChoice(nodes: settings.nodes.count))
         start = clock.now
         startMicros = Int64(Date().timeIntervalSince1970 * 1_000_000)
         name = "probe-\(settings.seed)-\(startMicros)"
@@ -91,8 +92,9 @@ package final class ProbeRun: Sendable {
         var call = ProbeCall(
             actor: actor, round: round, client: client, delta: delta, began: micros(began), tried: 0,
             ended: 0, attempts: 0, total: nil)
+        var node = choice.withLock { $0.first() }
         while true {
-            let caller = callers[turn.add(1, ordering: .relaxed).oldValue % callers.count]
+            let caller = callers[node]
             call.attempts += 1
             call.tried = micros(clock.now)
             do throws(HTTPFailure) {
@@ -103,7 +105,9 @@ package final class ProbeRun: Sendable {
                 call.failure = call.total == nil ? "\(reply.status)" : nil
             } catch { call.failure = "\(error)" }
             call.ended = micros(clock.now)
+            if call.total != nil { choice.withLock { $0.succeeded(at: node) } }
             if call.total != nil || clock.now - began >= settings.patience { return call }
+            node = choice.withLock { $0.retry(after: node) }
             // A pause between attempts, so that a dead node is not asked ten thousand times.
             try? await Task.sleep(for: .milliseconds(20))
         }

@@ -1,0 +1,28 @@
+/// Chooses the node for each attempt of the probe.
+///
+/// First attempts rotate over all nodes. A retry goes to the other node that succeeded most recently, as a
+/// load balancer's passive health check would send it. If retries shared the rotation, some calls would hit
+/// a silent node several times in a row, and would measure the probe's own timeout instead of the failover.
+struct NodeChoice {
+    /// By node, the number of its last success.
+    private var lastSuccess: [Int]
+    private var successes = 0
+    private var turn = -1
+
+    init(nodes: Int) { lastSuccess = Array(repeating: 0, count: nodes) }
+
+    mutating func first() -> Int {
+        turn = (turn + 1) % lastSuccess.count
+        return turn
+    }
+
+    mutating func succeeded(at node: Int) {
+        successes += 1
+        lastSuccess[node] = successes
+    }
+
+    func retry(after failed: Int) -> Int {
+        let others = (1..<lastSuccess.count).map { (failed + $0) % lastSuccess.count }
+        return others.max { lastSuccess[$0] < lastSuccess[$1] } ?? failed
+    }
+}

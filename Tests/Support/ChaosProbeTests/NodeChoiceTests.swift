@@ -1,0 +1,24 @@
+import Testing
+
+@testable import ChaosProbe
+
+@Suite("The node that the probe asks") struct NodeChoiceTests {
+    @Test("Retries avoid a silent node, however many other calls start in between", arguments: 0..<6)
+    func silentNode(othersBetween: Int) {
+        var choice = NodeChoice(nodes: 3)
+        for node in [0, 1, 2, 0, 2] { choice.succeeded(at: node) }
+        var visited = [1]
+        for _ in 0..<4 {
+            for _ in 0..<othersBetween { _ = choice.first() }
+            visited.append(choice.retry(after: visited[visited.count - 1]))
+        }
+        #expect(visited == [1, 2, 0, 2, 0])
+    }
+
+    @Test("First attempts reach every node, and a single node is retried") func rotation() {
+        var choice = NodeChoice(nodes: 3)
+        let firsts = (0..<4).map { _ in choice.first() }
+        #expect(firsts == [0, 1, 2, 0])
+        #expect(NodeChoice(nodes: 1).retry(after: 0) == 0)
+    }
+}
