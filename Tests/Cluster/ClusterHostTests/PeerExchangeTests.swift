@@ -181,6 +181,33 @@ struct PeerExchangeTests {
         return map
     }
 
+    @Test("A connected node that is not up gets an error for the calls that the owner ends")
+    func callerNotUp() async throws {
+        let (owner, asker) = (try Side(1), try Side(2))
+        let node = NodeID(rawValue: 1)
+        let address = try await owner.transport.listen(MeshAddress(host: "127.0.0.1", port: 0))
+        await asker.transport.connect(node, at: [address], lanes: [.data])
+        let request = ActorRequest(
+            target: try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"])), operation: .describe)
+        let results = Mutex<[Result<ActorReply, ActorError>]>([])
+        let map = try Self.map(isUp: false)
+        try await within("the error") {
+            var id: UInt64?
+            while results.withLock({ $0.isEmpty }) {
+                if id == nil {
+                    id = await asker.exchange.call(.request(request), at: node) { outcome in
+                        if case .answered(let result) = outcome { results.withLock { $0.append(result) } }
+                    }
+                }
+                await owner.exchange.follow(map)
+                try await Task.sleep(for: .milliseconds(10))
+            }
+        }
+        #expect(results.withLock { $0 } == [.failure(.moved)])
+        await asker.transport.close()
+        await owner.transport.close()
+    }
+
     @Test("What is under way at a node is lost when that is declared down, though its connection stands")
     func declaredDown() async throws {
         let (asker, owner) = (try Side(1), try Side(2))

@@ -43,6 +43,8 @@ private final class ScriptedHost: ActorService {
     func unsubscribe(_ subscription: SubscriptionID) {}
     func status() async -> Payload { Payload("{}") }
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
+        // Like a host that cannot reach its replicas.
+        try? await Task.sleep(for: .seconds(3_600))
         throw .notOwner
     }
 }
@@ -210,6 +212,19 @@ struct RoutingTests {
         try publish(isOwned: true)
         let (mine, _) = try ask(assumedEpoch: Epoch(rawValue: 0))
         #expect(mine.all.isEmpty && host.asked.count == 1)
+    }
+
+    @Test("A list fails when an owner does not respond", .timeLimit(.minutes(1)))
+    func silentList() async throws {
+        try publish(isOwned: true)
+        var limits = ClusterService.Limits()
+        limits.patience = .milliseconds(20)
+        let impatient = ClusterService(
+            host: host, me: Self.me, ring: try #require(maps.map).constants.ring, maps: maps,
+            exchange: service.exchange, limits: limits, logger: ClusterLab.logger)
+        await #expect(throws: ActorError.unserved) {
+            try await impatient.list(kind: nil, after: nil, limit: 1)
+        }
     }
 
     @Test("Whoever goes away is not answered, and what it waited for is let go")

@@ -8,6 +8,8 @@ public struct ScriptedEvent: Hashable, Sendable {
         case healNetwork
         /// The processes end at this moment, as when the power fails; disks keep what they synced.
         case stop([Int])
+        /// The process is suspended until the faults end. Its connections stay open, also those of clients.
+        case pause(Int)
         /// They start at the same moment.
         case start([Int])
         /// Journals forget what is in the tables.
@@ -54,6 +56,7 @@ extension Simulation {
             }
         case .healNetwork: healNetwork()
         case .stop(let indices): for index in indices { stop(index, "it is stopped") }
+        case .pause(let index): machines[index].process?.pausedUntil = settings.faultyMicros
         case .start(let indices):
             for index in indices where machines[index].process == nil { try start(index) }
         case .trim(let indices): for index in indices { trim(index) }

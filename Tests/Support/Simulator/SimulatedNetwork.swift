@@ -23,6 +23,7 @@ enum Packet {
     case heard(LinkID, ServerFrame)
     /// A request to an actor that one node hands on to another, and its answer.
     case ask(id: UInt64, ActorRequest)
+    case abandon(id: UInt64)
     case told(id: UInt64, Result<ActorReply, ActorError>)
 }
 

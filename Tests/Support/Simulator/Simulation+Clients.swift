@@ -39,7 +39,8 @@ extension Simulation {
         case .said(let link, let frame): said(frame, link, line, process)
         case .mail(let id, let bytes, let isAnswer): mail(id, bytes, isAnswer: isAnswer, line, process)
         case .ask(let id, let request): ask(id, request, line, process)
-        case .told(let id, let result): answered(id, result, line.to, process)
+        case .abandon(let id): abandonServed(id, line, process)
+        case .told(let id, let result): forwardEnded(id, .answered(result), by: line.from, at: line.to)
         }
         finishRound(line.to)
     }
@@ -71,7 +72,7 @@ extension Simulation {
 
     /// Nobody is there: whoever asked for a connection is told so.
     private func unheard(_ packet: Packet, _ line: SimulatedNetwork.Line) {
-        if case .ask(let name, _) = packet { return comesBack(name, line.from) }
+        if case .ask(let name, _) = packet { return forwardEnded(name, .notSent, by: line.to, at: line.from) }
         guard settings.extremes.refusesConnections, !network.isCut(line.to, line.from) else { return }
         switch packet {
         case .request:

@@ -131,6 +131,7 @@ extension Simulation {
         watch(at: index) { $0.observe(process.server, at: index) }
         guard output.hasMapChanged, let map = process.server.state.map else { return }
         watch(at: index) { $0.decide(map) }
+        if whole != nil { noteFailovers(map) }
         take(process.client.handle(.applied(map)), at: index)
     }
 

@@ -130,6 +130,11 @@ public struct SimulationReport: Hashable, Sendable {
     /// Redirects that clients of whole nodes followed, and calls whose time was over.
     public var redirects = 0
     public var timedOut = 0
+    /// The longest that a node took to respond to a request that does not wait for a workflow.
+    public var responseMicrosMax: UInt64 = 0
+    /// By machine, when its first failover ended: the machine was down and in no in-sync set, and every
+    /// partition had an owner.
+    public var failoverEnds: [Int: UInt64] = [:]
     public var lateEffects = 0
     public var records = 0
     /// Traps in the code of actors, calls that were refused because of them, and processes that they ended.

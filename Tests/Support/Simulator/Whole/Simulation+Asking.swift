@@ -5,69 +5,104 @@ import Identifiers
 import MailboxCore
 import PlacementCore
 
-/// Requests of clients on their way to the owner of their actor, as `ClusterService` takes them: any node
-/// takes any request, and hands it on over one hop.
+/// Drives the real `CallRouter` and `PeerLedger`, in place of `ClusterService` and `PeerExchange`.
 extension Simulation {
-    /// As `ClusterService.Limits.patience`.
-    private static let patienceMicros: UInt64 = 10_000_000
+    private var routerTime: Duration { .microseconds(Int64(now)) }
+
+    // MARK: The node that receives a request
+
+    /// - Returns: the call's ID in the router.
+    func take(
+        _ request: ActorRequest, _ id: UInt64, of end: ClientEnd, _ index: Int, _ process: SimulatedProcess
+    ) -> UInt64 {
+        guard let partition = whole?.ring.partition(of: request.target) else { return 0 }
+        var call = GatewayCall(end: end, id: id, receivedAt: now)
+        if case .request = request.operation { call.receivedAt = nil }
+        let owner = process.client.map?[partition]?.owner?.node
+        var name: UInt64 = 0
+        route(at: index) {
+            name = $0.begin(request, in: partition, ownedBy: owner, for: call, now: routerTime, &$1)
+        }
+        return name
+    }
+
+    func retryAsks(_ index: Int, _ process: SimulatedProcess) {
+        let map = process.client.map
+        route(at: index) { $0.retry(now: routerTime, owner: { map?[$0]?.owner?.node }, &$1) }
+    }
+
+    /// Passes an event to a machine's router and performs the effects.
+    func route(
+        at index: Int,
+        _ event: (inout CallRouter<GatewayCall>, inout [CallRouter<GatewayCall>.Effect]) -> Void
+    ) {
+        guard let process = machines[index].process, let node = process.node else { return }
+        var effects: [CallRouter<GatewayCall>.Effect] = []
+        event(&node.router, &effects)
+        for effect in effects {
+            switch effect {
+            case .reply(let call, let result):
+                report.responseMicrosMax = max(report.responseMicrosMax, now - (call.receivedAt ?? now))
+                reply(result, to: call.id, of: call.end, index, process)
+            case .submit(let attempt, let request):
+                let replies = node.replies
+                let token = node.host.submit(request) { replies.add(.own(attempt, request, $0)) }
+                route(at: index) { $0.started(attempt, as: .host(token), &$1) }
+            case .forward(let attempt, let request, let owner):
+                let id = node.peers.takeID()
+                node.peers.sent(id, to: owner, for: attempt)
+                send(.ask(id: id, request), from: index, to: Self.machine(owner), isControl: false)
+                route(at: index) { $0.started(attempt, as: .peer(id), &$1) }
+            case .abandon(.host(let token)): node.host.abandon(token)
+            case .abandon(.peer(let id)):
+                guard let owner = node.peers.abandon(id) else { break }
+                send(.abandon(id: id), from: index, to: Self.machine(owner), isControl: false)
+            }
+        }
+    }
+
+    func forwardEnded(_ id: UInt64, _ outcome: CallOutcome, by other: Int, at index: Int) {
+        guard let attempt = machines[index].process?.node?.peers.answered(id, by: Self.node(other)) else {
+            return
+        }
+        route(at: index) { $0.ended(attempt, outcome, now: routerTime, &$1) }
+    }
+
+    /// The connection to a machine has ended, or the map does not show the machine as up.
+    func loseCalls(_ other: Int, at index: Int, isConnected: Bool) {
+        guard let node = machines[index].process?.node else { return }
+        let loss = node.peers.lose(Self.node(other))
+        for attempt in loss.outgoing { route(at: index) { $0.ended(attempt, .lost, now: routerTime, &$1) } }
+        for (id, token) in loss.incoming {
+            node.host.abandon(token)
+            if isConnected { send(.told(id: id, .failure(.moved)), from: index, to: other, isControl: false) }
+        }
+    }
+
+    func noteFailovers(_ map: ClusterMap) {
+        guard map.partitions.allSatisfy({ $0.owner != nil }) else { return }
+        for node in map.nodes where !node.isUp && report.failoverEnds[Self.machine(node.id)] == nil {
+            guard !map.partitions.contains(where: { $0.inSync.holds(node.id) }) else { continue }
+            report.failoverEnds[Self.machine(node.id)] = now
+        }
+    }
+
+    // MARK: The owner
 
     func ask(
         _ id: UInt64, _ request: ActorRequest, _ line: SimulatedNetwork.Line, _ process: SimulatedProcess
     ) {
         guard let node = process.node else {
-            return send(
-                .told(id: id, .failure(.notOwner)), from: line.to, to: line.from, isControl: false)
+            return send(.told(id: id, .failure(.notOwner)), from: line.to, to: line.from, isControl: false)
         }
-        _ = take(request, .machine(line.from, id: id), line.to, process, node)
+        let (replies, sender) = (node.replies, line.from)
+        let token = node.host.submit(request) { replies.add(.served(id, for: sender, request, $0)) }
+        node.peers.serve(id, for: Self.node(sender), as: token)
     }
 
-    /// - Returns: the node's name for the request.
-    func take(
-        _ request: ActorRequest, _ asker: RoutedAsk.Asker, _ index: Int, _ process: SimulatedProcess,
-        _ node: WholeNode
-    ) -> UInt64 {
-        let left = request.timeLeftMillis.map { $0 * 1_000 }
-        let name = node.nextAsk
-        node.nextAsk += 1
-        node.asks[name] = RoutedAsk(
-            asker: asker, request: request, until: now + min(Self.patienceMicros, left ?? .max),
-            deadline: left.map { now + $0 })
-        route(name, index, process, node)
-        return name
-    }
-
-    private func route(_ name: UInt64, _ index: Int, _ process: SimulatedProcess, _ node: WholeNode) {
-        guard let whole, let ask = node.asks[name] else { return }
-        let owner = process.client.map?[whole.ring.partition(of: ask.request.target)]?.owner?.node
-        // What another node hands on is for this one.
-        if owner == Self.node(index) || !ask.asker.isClient {
-            let replies = node.replies
-            let token = node.host.submit(ask.rest(at: now)) { replies.add(.ask(name, $0)) }
-            node.asks[name]?.place = .host(token)
-        } else if let owner {
-            node.asks[name]?.place = .machine(Self.machine(owner))
-            send(.ask(id: name, ask.rest(at: now)), from: index, to: Self.machine(owner), isControl: false)
-        } else {
-            node.asks[name]?.place = .nowhere
-        }
-    }
-
-    /// Nobody is where a request was handed on to: as the mesh, which has no connection, says so in the end.
-    func comesBack(_ name: UInt64, _ index: Int) {
-        guard let node = machines[index].process?.node, case .machine = node.asks[name]?.place else { return }
-        node.asks[name]?.place = .nowhere
-    }
-
-    /// Who waits for an owner tries again; who has waited for too long is told so.
-    func retryAsks(_ index: Int, _ process: SimulatedProcess) {
-        guard let node = process.node else { return }
-        for (name, ask) in node.asks.sorted(by: { $0.key < $1.key }) where ask.place == .nowhere {
-            if ask.until > now {
-                route(name, index, process, node)
-            } else {
-                finish(name, .failure(ask.surrender(at: now)), index, process, node)
-            }
-        }
+    func abandonServed(_ id: UInt64, _ line: SimulatedNetwork.Line, _ process: SimulatedProcess) {
+        guard let token = process.node?.peers.endServing(id, for: Self.node(line.from)) else { return }
+        process.node?.host.abandon(token)
     }
 
     func takeReplies(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode) {
@@ -75,9 +110,13 @@ extension Simulation {
             switch answer {
             case .handedOver(let partition, let epoch):
                 take(process.client.handle(.readyToHandOver(partition, epoch)), at: index)
-            case .ask(let name, let result):
-                checkReply(result, to: node.asks[name]?.request, at: index)
-                answered(name, result, index, process)
+            case .own(let attempt, let request, let result):
+                checkReply(result, to: request, at: index)
+                route(at: index) { $0.ended(attempt, .answered(result), now: routerTime, &$1) }
+            case .served(let id, let sender, let request, let result):
+                checkReply(result, to: request, at: index)
+                guard node.peers.endServing(id, for: Self.node(sender)) != nil else { break }
+                send(.told(id: id, result), from: index, to: sender, isControl: false)
             case .mail(let id, let result, let machine):
                 send(
                     .mail(id: id, result.encoded(), isAnswer: true), from: index, to: machine,
@@ -86,35 +125,11 @@ extension Simulation {
         }
     }
 
-    func answered(
-        _ name: UInt64, _ result: Result<ActorReply, ActorError>, _ index: Int, _ process: SimulatedProcess
-    ) {
-        guard let node = process.node, let ask = node.asks[name] else { return }
-        if case .failure(let error) = result, error.group == "node", ask.asker.isClient {
-            // Elsewhere, or moved: it is recognised if it was performed, so it may be asked again (A13).
-            node.asks[name]?.place = .nowhere
-            return
-        }
-        finish(name, result, index, process, node)
-    }
-
-    private func finish(
-        _ name: UInt64, _ result: Result<ActorReply, ActorError>, _ index: Int, _ process: SimulatedProcess,
-        _ node: WholeNode
-    ) {
-        guard let ask = node.asks.removeValue(forKey: name) else { return }
-        switch ask.asker {
-        case .machine(let asker, let id):
-            send(.told(id: id, result), from: index, to: asker, isControl: false)
-        case .client(let end, let id): reply(result, to: id, of: end, index, process)
-        }
-    }
-
     /// I7, I17: what a client is told is committed.
     private func checkReply(
-        _ result: Result<ActorReply, ActorError>, to request: ActorRequest?, at index: Int
+        _ result: Result<ActorReply, ActorError>, to request: ActorRequest, at index: Int
     ) {
-        guard case .success(let reply) = result, let request, let id = request.identityInActor else { return }
+        guard case .success(let reply) = result, let id = request.identityInActor else { return }
         if case .action(let name, _) = request.operation, name == "look" { return }
         guard let fact = whole?.committed.replies[id.encoded] else {
             return checker.fail("I17: m\(index) tells \(reply) of \(request.target), which is not committed")

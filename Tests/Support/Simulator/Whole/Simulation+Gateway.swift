@@ -56,7 +56,7 @@ extension Simulation {
         case .nothing, .subscribe, .unsubscribe: break
         case .send(let answer): tell(answer, end, line.to)
         case .submit(let id, let request): submit(request, id, end, line.to, process)
-        case .abandon(let token): abandon(token, process)
+        case .abandon(let token): abandon(token, line.to)
         case .map(let id, let after, let waitMillis):
             process.gateway.questions.append(
                 SimulatedGateway.Question(
@@ -74,13 +74,13 @@ extension Simulation {
     private func submit(
         _ request: ActorRequest, _ id: UInt64, _ end: ClientEnd, _ index: Int, _ process: SimulatedProcess
     ) {
-        guard let node = process.node else {
+        guard process.node != nil else {
             return reply(.failure(.startingInCluster), to: id, of: end, index, process)
         }
         if let redirection = redirection(of: request, index, process) {
             return reply(.failure(redirection), to: id, of: end, index, process)
         }
-        let name = take(request, .client(end, id: id), index, process, node)
+        let name = take(request, id, of: end, index, process)
         process.gateway.sessions[end]?.submitted(id: id, token: RequestToken(rawValue: name))
     }
 
@@ -108,9 +108,8 @@ extension Simulation {
         }
     }
 
-    private func abandon(_ token: RequestToken, _ process: SimulatedProcess) {
-        guard let node = process.node, let ask = node.asks.removeValue(forKey: token.rawValue) else { return }
-        if case .host(let token) = ask.place { node.host.abandon(token) }
+    private func abandon(_ token: RequestToken, _ index: Int) {
+        route(at: index) { $0.abandon(token.rawValue, &$1) }
     }
 
     /// The client has ended the connection.
@@ -120,7 +119,7 @@ extension Simulation {
         else { return }
         process.gateway.sessions[end] = nil
         process.gateway.questions.removeAll { $0.end == end }
-        for token in remains.requests.sorted(by: { $0.rawValue < $1.rawValue }) { abandon(token, process) }
+        for token in remains.requests.sorted(by: { $0.rawValue < $1.rawValue }) { abandon(token, index) }
         wakeHost(index)
     }
 

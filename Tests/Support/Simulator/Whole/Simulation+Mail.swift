@@ -59,6 +59,10 @@ extension Simulation {
     /// Messages that wait for a partition go to its new owner without delay.
     func followOwners(_ map: ClusterMap, _ index: Int, _ process: SimulatedProcess) {
         guard let node = process.node else { return }
+        for member in map.nodes where !member.isUp {
+            loseMail(Self.machine(member.id), node)
+            loseCalls(Self.machine(member.id), at: index, isConnected: true)
+        }
         for (number, partition) in map.partitions.enumerated() {
             let partitionID = PartitionID(number)
             guard let owner = partition.owner, owner.node != Self.node(index),
@@ -76,14 +80,16 @@ extension Simulation {
     /// What was on its way to a machine may have arrived, or not.
     func linkBroke(_ index: Int, _ other: Int, _ process: SimulatedProcess) {
         guard let node = process.node else { return }
+        loseMail(other, node)
+        loseCalls(other, at: index, isConnected: false)
+        wakeHost(index)
+    }
+
+    private func loseMail(_ machine: Int, _ node: WholeNode) {
         for (id, pending) in node.carrier.pending.sorted(by: { $0.key < $1.key })
-        where pending.machine == other {
+        where pending.machine == machine {
             node.carrier.pending[id] = nil
             pending.done(.unavailable)
         }
-        for (id, ask) in node.asks.sorted(by: { $0.key < $1.key }) where ask.place == .machine(other) {
-            node.asks[id]?.place = .nowhere
-        }
-        wakeHost(index)
     }
 }

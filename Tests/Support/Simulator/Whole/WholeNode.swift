@@ -1,5 +1,6 @@
 import ActorHost
 import ClientProtocol
+import ControlCore
 import Identifiers
 import MailboxCore
 import PartitionStore
@@ -27,9 +28,9 @@ final class WholeNode {
     var reads: [UInt64: @Sendable (Bool) -> Void] = [:]
     /// The epoch in which the host has last begun to own each partition.
     var epochs: [PartitionID: Epoch] = [:]
-    /// Requests that are not answered.
-    var asks: [UInt64: RoutedAsk] = [:]
-    var nextAsk: UInt64
+    /// The decisions of `ClusterService` and of `PeerExchange`.
+    var router: CallRouter<GatewayCall>
+    var peers: PeerLedger<CallAttempt>
     /// Who owned each partition by the last map.
     var owners: [PartitionID: NodeID] = [:]
 
@@ -41,8 +42,8 @@ final class WholeNode {
         self.carrier = carrier
         self.port = port
         self.traps = traps
-        // An answer to an earlier process of the machine must not be taken for one to this.
-        nextAsk = UInt64(port.process) << 32
+        router = CallRouter(me: Simulation.node(port.machine))
+        peers = PeerLedger(seed: UInt64(port.process))
     }
 
     var hasWork: Bool {
@@ -56,7 +57,10 @@ final class WholeNode {
 /// Sound to share: a simulation has one thread.
 final class ReplyBox: @unchecked Sendable {
     enum Answer {
-        case ask(UInt64, Result<ActorReply, ActorError>)
+        /// To a request of this node's router.
+        case own(CallAttempt, ActorRequest, Result<ActorReply, ActorError>)
+        /// To a request that another machine has forwarded.
+        case served(UInt64, for: Int, ActorRequest, Result<ActorReply, ActorError>)
         /// To a batch that came from another machine.
         case mail(UInt64, BatchResult, to: Int)
         /// The host has come to the end of an epoch.
@@ -72,41 +76,10 @@ final class ReplyBox: @unchecked Sendable {
     }
 }
 
-/// A request on its way through a node, like a `RoutedCall`.
-struct RoutedAsk {
-    enum Asker {
-        /// Under that id there.
-        case machine(Int, id: UInt64)
-        case client(ClientEnd, id: UInt64)
-
-        var isClient: Bool { if case .client = self { true } else { false } }
-    }
-
-    enum Place: Equatable {
-        /// It waits for an owner.
-        case nowhere
-        case host(RequestToken)
-        case machine(Int)
-    }
-
-    var asker: Asker
-    var request: ActorRequest
-    var until: UInt64
-    /// When the client's time is over.
-    var deadline: UInt64?
-    var place = Place.nowhere
-
-    /// The request as the next place gets it.
-    func rest(at now: UInt64) -> ActorRequest {
-        guard let deadline else { return request }
-        var rest = request
-        rest.timeLeftMillis = (deadline > now ? deadline - now : 0) / 1_000
-        return rest
-    }
-
-    /// What the client hears when nobody was found in time.
-    func surrender(at now: UInt64) -> ActorError {
-        if let deadline, deadline <= now { return .deadlineExceeded }
-        return .moved
-    }
+/// A client's request at the node that has received it.
+struct GatewayCall: Sendable {
+    var end: ClientEnd
+    var id: UInt64
+    /// nil for a request that waits for a workflow, which may take any time.
+    var receivedAt: UInt64?
 }

@@ -1,0 +1,122 @@
+import ClientProtocol
+import ControlCore
+import Identifiers
+import Testing
+
+@Suite("Requests at an owner that does not respond") struct CallRouterTests {
+    /// A router of node 1 with one partition, a manual clock, and a record of its effects.
+    private struct Bench {
+        var router = CallRouter<String>(me: NodeID(rawValue: 1))
+        let owner: NodeID
+        var now = Duration.zero
+        var attempts: [CallAttempt] = []
+        var probes: [CallAttempt] = []
+        var abandoned = 0
+        var replies: [String: Result<ActorReply, ActorError>] = [:]
+        /// The response to every probe; nil for none.
+        var probeResult: Result<ActorReply, ActorError>?
+
+        init(owner: UInt64) { self.owner = NodeID(rawValue: owner) }
+
+        mutating func act(_ event: (inout CallRouter<String>, inout [CallRouter<String>.Effect]) -> Void) {
+            var effects: [CallRouter<String>.Effect] = []
+            event(&router, &effects)
+            for effect in effects {
+                switch effect {
+                case .reply(let name, let result): replies[name] = result
+                case .abandon: abandoned += 1
+                case .submit(let attempt, let request), .forward(let attempt, let request, _):
+                    act { $0.started(attempt, as: .peer(1), &$1) }
+                    guard case .describe = request.operation else {
+                        attempts.append(attempt)
+                        break
+                    }
+                    probes.append(attempt)
+                    if let probeResult { end(attempt, probeResult) }
+                }
+            }
+        }
+
+        mutating func end(_ attempt: CallAttempt, _ result: Result<ActorReply, ActorError>) {
+            act { [now] in $0.ended(attempt, .answered(result), now: now, &$1) }
+        }
+
+        mutating func begin(_ name: String, _ operation: ActorRequest.Operation) throws {
+            let target = try ActorAddress(kind: ActorKind("cart"), key: ActorKey([name]))
+            let request = ActorRequest(target: target, operation: operation)
+            act { [now, owner] in
+                _ = $0.begin(request, in: PartitionID(0), ownedBy: owner, for: name, now: now, &$1)
+            }
+        }
+
+        mutating func wait(seconds: Int) {
+            for _ in 0..<seconds * 4 {
+                now += .milliseconds(250)
+                act { [now, owner] in $0.retry(now: now, owner: { _ in owner }, &$1) }
+            }
+        }
+    }
+
+    @Test("They fail after the timeout, and a change reports an unknown outcome", arguments: [1, 2])
+    func silentOwner(owner: UInt64) throws {
+        var bench = Bench(owner: owner)
+        try bench.begin("read", .history)
+        try bench.begin("change", .destroy)
+        bench.wait(seconds: 9)
+        #expect(bench.replies.isEmpty && bench.probes.count == 1)
+        bench.wait(seconds: 2)
+        #expect(bench.replies == ["read": .failure(.unserved), "change": .failure(.uncommitted)])
+        #expect(bench.abandoned == 3 && bench.router.isEmpty)
+        bench.end(bench.attempts[1], .success(.destroyed))
+        #expect(bench.replies["change"] == .failure(.uncommitted))
+    }
+
+    @Test("A long wait continues while the owner responds, at one probe for all calls of the partition")
+    func responsiveOwner() throws {
+        var bench = Bench(owner: 2)
+        bench.probeResult = .failure(ActorError("not_found", "", group: "actor"))
+        for number in 0..<50 { try bench.begin("\(number)", .awaitRun) }
+        bench.wait(seconds: 60)
+        #expect(bench.replies.isEmpty && bench.probes.count == 30)
+        bench.probeResult = nil
+        bench.wait(seconds: 11)
+        #expect(bench.replies.count == 50)
+    }
+
+    @Test("A probe that is rejected for overload does not count as progress") func overloadedOwner() throws {
+        var bench = Bench(owner: 1)
+        bench.probeResult = .failure(.overloaded)
+        try bench.begin("change", .destroy)
+        bench.wait(seconds: 11)
+        #expect(bench.replies == ["change": .failure(.uncommitted)])
+    }
+
+    @Test("An outage shorter than the timeout fails no request") func shortOutage() throws {
+        var bench = Bench(owner: 1)
+        try bench.begin("wait", .awaitRun)
+        bench.wait(seconds: 7)
+        bench.probeResult = .success(.document(.null))
+        bench.end(bench.probes[0], .success(.document(.null)))
+        bench.wait(seconds: 20)
+        #expect(bench.replies.isEmpty)
+    }
+
+    @Test("A call that is abandoned before its handle is known is abandoned at the owner afterwards")
+    func earlyAbandon() throws {
+        var router = CallRouter<String>(me: NodeID(rawValue: 1))
+        var effects: [CallRouter<String>.Effect] = []
+        let target = try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"]))
+        let id = router.begin(
+            ActorRequest(target: target, operation: .awaitRun), in: PartitionID(0),
+            ownedBy: NodeID(rawValue: 2), for: "a", now: .zero, &effects)
+        guard case .forward(let attempt, _, _)? = effects.popLast() else {
+            Issue.record("the call was not forwarded")
+            return
+        }
+        router.abandon(id, &effects)
+        router.started(attempt, as: .peer(7), &effects)
+        var handles: [CallHandle] = []
+        for case .abandon(let handle) in effects { handles.append(handle) }
+        #expect(handles == [.peer(7)] && router.isEmpty)
+    }
+}
