@@ -169,7 +169,7 @@ public final class MemberNode: Sendable {
                 startedHost.withLock { $0 = host }
                 backups.begin(
                     NodeBackups(
-                        host, store, directory.path,
+                        host, store, directory.path, access: access,
                         meshExpiry: { [weak directory] in
                             directory?.membership.map { Double($0.certificateExpiry.rawValue) / 1e6 }
                         }))

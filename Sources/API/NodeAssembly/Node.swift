@@ -96,7 +96,7 @@ public final class Node: Sendable {
         do {
             await host.ready()
             let access = try AccessFile(directory: configuration.dataDirectory)
-            let backups = NodeBackups(host, store, configuration.dataDirectory)
+            let backups = NodeBackups(host, store, configuration.dataDirectory, access: access)
             let gateway = try await ClientGateway.start(
                 service: host, access: access, backups: backups, host: configuration.host,
                 port: configuration.port,

@@ -1,3 +1,4 @@
+import AccessCore
 import ActorHost
 import ClientGateway
 import ClientProtocol
@@ -28,14 +29,16 @@ final class NodeBackups: BackupSource {
     private let state = Mutex(State())
 
     private let directory: String
+    private let access: any AccessRegister
     /// When the certificate for other nodes ends, in seconds since 1970.
     private let meshExpiry: @Sendable () -> Double?
 
     init(
-        _ host: ActorHost, _ store: PartitionStore, _ directory: String,
+        _ host: ActorHost, _ store: PartitionStore, _ directory: String, access: any AccessRegister,
         meshExpiry: @escaping @Sendable () -> Double? = { nil }
     ) {
         (self.host, self.store, self.directory, self.meshExpiry) = (host, store, directory, meshExpiry)
+        self.access = access
     }
 
     func figures() -> [NodeFigure] {
@@ -57,6 +60,9 @@ final class NodeBackups: BackupSource {
             end()
             _ = await host.holdMessages(for: .zero)
             return Payload("{}")
+        case .tokens:
+            guard let book = access.book else { throw Self.refusal("the node is still starting") }
+            return Payload(book.encoded())
         case .read(let partition, let piece): return try await read(partition, piece)
         }
     }

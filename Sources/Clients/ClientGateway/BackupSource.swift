@@ -13,7 +13,12 @@ public enum BackupOperation: Hashable, Sendable {
     case end
     /// The same, after a backup that is whole.
     case done
+    /// Exports the access tokens, as digests with their permissions.
+    case tokens
     case read(PartitionID, piece: Int)
+
+    /// Whether the response is binary instead of JSON.
+    var returnsBytes: Bool { if case .read = self { true } else { self == .tokens } }
 
     init?(step: Substring) {
         switch step {
@@ -22,6 +27,7 @@ public enum BackupOperation: Hashable, Sendable {
         case "flow": self = .flow
         case "end": self = .end
         case "done": self = .done
+        case "tokens": self = .tokens
         default: return nil
         }
     }
@@ -29,7 +35,7 @@ public enum BackupOperation: Hashable, Sendable {
 
 /// Where a gateway gets a node's tables from.
 public protocol BackupSource: Sendable {
-    /// - Returns: JSON, or for `read` bytes of a file.
+    /// - Returns: JSON, or for `read` and `tokens` bytes of a file.
     func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload
     /// What is measured of them.
     func figures() -> [NodeFigure]

@@ -225,7 +225,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             {
                 found.type = document.type
             }
-            if case .success(.backup(.read)) = exchange.route { found.type = "application/octet-stream" }
+            if case .success(.backup(let operation)) = exchange.route, operation.returnsBytes {
+                found.type = "application/octet-stream"
+            }
             if case .success(.metrics) = exchange.route { found.type = NodeFigure.mediaType }
             answer(found)
         case .document(.failure(let error)): answer(HTTPAnswer(error))

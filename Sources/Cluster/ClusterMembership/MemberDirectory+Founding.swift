@@ -1,3 +1,4 @@
+import AccessCore
 import ConsensusCore
 import ConsensusStore
 import Identifiers
@@ -49,7 +50,8 @@ extension MemberDirectory {
             let store = try files.beginDraft()
             let constants = ClusterConstants(
                 cluster: restored?.cluster ?? .random(using: &generator), ring: ring, formats: .ofThisProgram)
-            let first = try Self.firstState(constants, founding.settings, store, profile, at: now)
+            let first = try Self.firstState(
+                constants, founding.settings, store, profile, grants: try restoredGrants(), at: now)
             let record = MembershipRecord(
                 origin: .founded, constants: constants, node: first.node, store: store)
             try layOut(record, consensus: first.state)
@@ -89,18 +91,30 @@ extension MemberDirectory {
         return address
     }
 
+    /// The access tokens of the backup that waits in this directory.
+    private func restoredGrants() throws(MembershipError) -> [AccessGrant] {
+        let bytes = try stored { () throws(StoreError) in try RestoredTables(directory: path).accessTokens() }
+        guard let bytes else { return [] }
+        do { return try AccessBook.decode(bytes).grants } catch {
+            throw .invalid("cannot read the restored access tokens in \(path): \(error)")
+        }
+    }
+
     /// What the first voter's log begins with.
     private static func firstState(
         _ constants: ClusterConstants, _ settings: ClusterSettings, _ store: StoreID,
-        _ profile: NodeProfile, at now: Timestamp
+        _ profile: NodeProfile, grants: [AccessGrant], at now: Timestamp
     ) throws(MembershipError) -> (node: NodeID, state: Raft.PersistentState) {
         var state = ClusterState()
-        let applied = state.apply(
-            ClusterEntry(time: now, commands: [.initialize(constants, settings, store: store, profile)]),
-            at: 1)
+        let commands: [Command] =
+            [.initialize(constants, settings, store: store, profile)] + grants.map { .grantAccess($0) }
+        let applied = state.apply(ClusterEntry(time: now, commands: commands), at: 1)
         guard case .registered(let life) = applied.outcomes.first,
             let voters = Raft.Configuration(voters: [life.replica])
         else { throw .invalid(settingsSentence) }
+        for case .refused(let refusal) in applied.outcomes {
+            throw .invalid("cannot restore the backup's access tokens: \(refusal)")
+        }
         return (life.node, Raft.PersistentState(founding: voters, state: state.encoded()))
     }
 

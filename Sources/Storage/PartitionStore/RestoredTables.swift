@@ -21,6 +21,8 @@ package struct RestoredTables {
     private let data: String
     private var folder: String { data + "/restore" }
     private var ringPath: String { folder + "/ring" }
+    /// Where a single node stores its access tokens. A cluster is bootstrapped with the tokens found there.
+    private var accessPath: String { data + "/access" }
 
     package init(directory: String) { data = directory }
 
@@ -36,9 +38,11 @@ package struct RestoredTables {
     }
 
     /// Lays tables beside an empty directory.
-    /// - Parameter tables: the file of each partition that has one; they are copied.
+    /// - Parameters:
+    ///   - tables: the file of each partition that has one; they are copied.
+    ///   - accessTokens: the contents of the access token file.
     package func prepare(
-        _ origin: Origin, _ tables: [PartitionID: String]
+        _ origin: Origin, _ tables: [PartitionID: String], accessTokens: [UInt8]? = nil
     ) throws(StoreError) {
         try DurableFile.createDirectory(data)
         let lock = try DirectoryLock(directory: data)
@@ -60,6 +64,10 @@ package struct RestoredTables {
             try Self.beginAnew(path)
         }
         try DurableFile.syncDirectory(folder)
+        // An interrupted restore of another backup may have left its tokens.
+        try DurableFile.remove(accessPath)
+        if let accessTokens { try DurableFile.replace(accessPath, with: accessTokens) }
+        try DurableFile.syncDirectory(data)
         let (ring, cluster) = (origin.ring, origin.cluster)
         let seed = StoreID(high: ring.seed.0, low: ring.seed.1)
         try DurableFile.replace(
@@ -88,6 +96,11 @@ package struct RestoredTables {
             let ring = HashRing(partitionCount: count, seed: (seed.high, seed.low))
         else { throw .damaged(what: ringPath, detail: "expected a partition count, a seed and a cluster ID") }
         return Origin(cluster: cluster, ring: ring)
+    }
+
+    /// The access token file of the backup; nil if there is nothing to restore, or the backup has none.
+    package func accessTokens() throws(StoreError) -> [UInt8]? {
+        DurableFile.exists(ringPath) ? try DurableFile.read(accessPath) : nil
     }
 
     /// Gives the tables their places in a directory that has no identity yet.

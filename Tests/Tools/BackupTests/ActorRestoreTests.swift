@@ -184,7 +184,8 @@ final class ActorRestoreTests {
         try await node.stop()
     }
 
-    @Test func aLaterMessageThatWasDoneWithDoesNotComeAgain() async throws {
+    @Test("A message of a plain queue that the current iteration has taken is queued again")
+    func plainMessageInProgress() async throws {
         try await ask(.send(queue: "entries", body: Payload("1")))
         while try await notes() != 1 { await Task.yield() }
         let image = try await backUp()
@@ -192,7 +193,19 @@ final class ActorRestoreTests {
         while try await backUp().items.contains(where: { $0.space == .message }) {}
         try await ask(.steer(Steering(.park(reason: "wrong"))))
         #expect(try await restore.apply(image, from: "then"))
-        #expect(try await backUp().items.count { $0.space == .message } == 0)
+        #expect(try await backUp().items.count { $0.space == .message } == 1)
+        try await node.stop()
+    }
+
+    @Test("A message that was finished after the backup is not queued again, and the preview warns of that")
+    func finishedMessage() async throws {
+        try await enter()
+        let image = try await backUp()
+        try await enter()
+        #expect(image.summary.contains { $0.contains("will not be delivered again") })
+        _ = try await restore.apply(image, from: "then")
+        try await enter()
+        #expect(try await notes() == 2)
         try await node.stop()
     }
 

@@ -156,7 +156,7 @@ struct BackupTests {
         #expect(second.copied > 0 && second.copied < first.copied / 4)
         #expect(try folder.names() == [first.name, second.name])
         #expect(try folder.name(at: first.name) == first.name)
-        try folder.keep(1)
+        try folder.keep(1, of: second.cluster)
         #expect(try folder.names() == [second.name])
         for part in try folder.manifest(second.name).parts { try folder.check(part) }
         await client.close()

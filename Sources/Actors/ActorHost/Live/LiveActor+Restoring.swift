@@ -75,13 +75,13 @@ extension LiveActor {
     }
 
     /// Takes the row of an image, and deletes the items that the image replaces. Later messages stay if
-    /// they wait, or if their completion is open.
+    /// they are queued, or if the run took them in a scope that is still open and has not completed them.
     private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
         var restored = try head.runRecord(at: createdAt)
         let origin = restored.life.origin ?? head.id.rawValue
         restored.life.origin = origin == id.rawValue ? nil : origin
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
-        let returned = run.record.status.hasEnded ? [] : takeBack(from: scopesUnderWay, where: staysOpen)
+        let returned = run.record.status.hasEnded ? [] : takeBack(from: scopesUnderWay)
         run.replaceRecord(by: restored)
         let deletions = ActorImage.spaces.map { space -> TurnOperation in
             let last =

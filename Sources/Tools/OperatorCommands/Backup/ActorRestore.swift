@@ -49,7 +49,7 @@ struct ActorRestore {
         }
     }
 
-    private func cluster() async throws(OperatorFailure) -> String {
+    func cluster() async throws(OperatorFailure) -> String {
         try node.decode(StatusDocument.self, from: await node.get("/status")).cluster
     }
 
@@ -92,7 +92,7 @@ struct ActorRestore {
         let (pieces, replaced) = (try Self.pieces(of: image), try await replaced())
         let staysParked = try await parkAndKeep(in: replaced, isUndo: isUndo)
         if image.head == nil {
-            _ = try await node.send(.DELETE, "/actors/\(address)")
+            _ = try await node.send(.DELETE, address.requestPath)
         } else {
             for piece in pieces {
                 _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
@@ -154,7 +154,7 @@ struct ActorRestore {
         struct Answer: Decodable { var output: Outcome }
         let steering = Steering(command, by: person)
         let bytes = try await node.send(
-            .POST, "/actors/\(address)/actions/\(steering.action)", steering.document.bytes)
+            .POST, "\(address.requestPath)/actions/\(steering.action)", steering.document.bytes)
         return try node.decode(Answer.self, from: bytes).output
     }
 }
@@ -164,7 +164,9 @@ extension ActorImage {
 
     /// For the operator who is to decide.
     var summary: [String] {
-        guard let head else { return ["  the actor did not exist"] }
+        guard let head else {
+            return ["  the actor did not exist", "it will be destroyed, with any messages in its queues"]
+        }
         func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
         let state = String(decoding: WrittenDate.asText(head.state), as: UTF8.self)
         var lines = [
@@ -182,6 +184,15 @@ extension ActorImage {
             lines.append(
                 "they reuse their idempotency keys, even for new messages, until `apus runs restart`")
         }
+        lines += [
+            run?.status.hasEnded == true
+                ? "newer messages that are waiting or in progress will stay queued, but this run has ended"
+                : "newer messages that are waiting or in progress will be delivered to the restored run",
+            """
+            newer messages that the run has finished lose their effects and will not be delivered again; \
+            resend them with new idempotency keys
+            """,
+        ]
         return lines + items.compactMap(\.openCall).map { "its pending call to \($0) will be repeated" }
     }
 }

@@ -1,3 +1,6 @@
+import AccessCore
+import ByteCoding
+import DurableFiles
 import Foundation
 import Identifiers
 import PartitionStore
@@ -25,6 +28,17 @@ struct BackupManifest: Codable, Sendable {
     var partitions: Int
     var seed: String
     var parts: [Part]
+    /// An encoded `AccessBook`, which has digests instead of the tokens themselves. nil if the nodes or the
+    /// `apus` tool were of an earlier release.
+    var accessTokens: Data?
+
+    /// nil if the backup does not include access tokens.
+    func accessBook() throws(OperatorFailure) -> AccessBook? {
+        guard let accessTokens else { return nil }
+        do { return try AccessBook.decode(Array(accessTokens)) } catch {
+            throw .ended("the backup's access tokens are corrupt: \(error)")
+        }
+    }
 
     var origin: RestoredTables.Origin? {
         let ring = StoreID(seed).flatMap { HashRing(partitionCount: partitions, seed: ($0.high, $0.low)) }
@@ -37,6 +51,16 @@ struct BackupManifest: Codable, Sendable {
 struct BackupFolder: Sendable {
     let path: String
     private var parts: String { path + "/parts" }
+
+    /// Why a path cannot name a folder; nil if it can. A URL would otherwise be taken for a relative path.
+    static func objection(to path: String) -> String? {
+        guard !path.isEmpty else { return "the folder name is empty" }
+        guard path.prefixMatch(of: /\s*[A-Za-z][A-Za-z0-9+.-]+:\//) != nil else { return nil }
+        return """
+            "\(path)" is a URL; expected a folder on this machine. To use object storage, mount it as a \
+            folder, or copy the backup folder there after each backup
+            """
+    }
 
     func make() throws(OperatorFailure) {
         do { try FileManager.default.createDirectory(atPath: parts, withIntermediateDirectories: true) } catch
@@ -58,8 +82,14 @@ struct BackupFolder: Sendable {
     }
 
     /// The last backup that is no younger than a time, which may be cut off anywhere: a day, an hour.
-    func name(at time: String?) throws(OperatorFailure) -> String {
-        let known = try names()
+    /// - Parameter cluster: considers only this cluster's backups; a prefix of its ID is enough.
+    func name(at time: String?, of cluster: String? = nil) throws(OperatorFailure) -> String {
+        var known = try names()
+        if let cluster {
+            // An unreadable backup may be the wanted one, so it stays a candidate and reports its own error.
+            known = known.filter { (try? manifest($0))?.cluster.hasPrefix(cluster.lowercased()) ?? true }
+            if known.isEmpty { throw .ended("there is no backup of cluster \(cluster) in \(path)") }
+        }
         var wanted: String?
         if let time {
             guard let plain = Self.plain(time) else {
@@ -78,6 +108,11 @@ struct BackupFolder: Sendable {
             )
         }
         return name
+    }
+
+    /// The IDs of the clusters that have readable backups here, sorted.
+    func clusters() throws(OperatorFailure) -> [String] {
+        Set(try names().compactMap { try? manifest($0).cluster }).sorted()
     }
 
     /// A time as backups are named, as far as it goes; nil for anything else.
@@ -117,38 +152,64 @@ struct BackupFolder: Sendable {
 
     /// - Returns: the name of the backup.
     func save(_ manifest: BackupManifest) throws(OperatorFailure) -> String {
-        let time = Date().formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
-        let file = "\(path)/\(time).json"
+        let temporary = "\(path)/\(manifest.cluster).new"
         do {
-            try encoder.encode(manifest).write(to: URL(filePath: file + ".new"))
-            if let new = FileHandle(forUpdatingAtPath: file + ".new") {
-                try new.synchronize()
+            try encoder.encode(manifest).write(to: URL(filePath: temporary))
+            if let new = FileHandle(forUpdatingAtPath: temporary) {
+                // Unlike `synchronize`, this also flushes the drive's cache on macOS.
+                guard FileCalls.current.sync(new.fileDescriptor, true) == 0 else {
+                    throw POSIXError(POSIXErrorCode(rawValue: errno) ?? .EIO)
+                }
                 try new.close()
             }
-            guard rename(file + ".new", file) == 0 else { throw CocoaError(.fileWriteUnknown) }
+            let name = freeName(for: manifest.cluster, at: Date())
+            guard rename(temporary, "\(path)/\(name).json") == 0 else { throw CocoaError(.fileWriteUnknown) }
+            return name
         } catch { throw .ended("cannot write \(path): \(error.localizedDescription)") }
-        return time
     }
 
-    /// Deletes all but the newest backups, and the tables that only they had.
-    func keep(_ count: Int) throws(OperatorFailure) {
-        let known = try names()
-        var used: Set<String> = []
-        for name in known.suffix(count) {
-            do { used.formUnion(try manifest(name).parts.map(\.fileName)) } catch {
-                // Nobody knows which tables it has, so all stay.
-                throw .ended("no backups were deleted: \(error)")
+    /// The name for a backup at that time, or at the next second that no other cluster's backup has.
+    func freeName(for cluster: String, at time: Date) -> String {
+        var time = time
+        while true {
+            let name = time.formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
+            let exists = FileManager.default.fileExists(atPath: "\(path)/\(name).json")
+            if !exists || (try? manifest(name))?.cluster == cluster { return name }
+            time += 1
+        }
+    }
+
+    /// Deletes all but the newest backups of one cluster, and the tables that only they used.
+    func keep(_ count: Int, of cluster: String) throws(OperatorFailure) {
+        var all: [(name: String, manifest: BackupManifest)] = []
+        for name in try names() {
+            do { all.append((name, try manifest(name))) } catch {
+                // Its cluster and its tables are unknown, so nothing is safe to delete.
+                throw .ended("no backups were deleted: \(error); repair or remove that file")
             }
         }
-        for name in known.dropLast(count) {
-            try? FileManager.default.removeItem(atPath: "\(path)/\(name).json")
+        let expired = Set(all.filter { $0.manifest.cluster == cluster }.dropLast(count).map(\.name))
+        var (used, released) = (Set<String>(), Set<String>())
+        for (name, manifest) in all {
+            let files = manifest.parts.map(\.fileName)
+            if expired.contains(name), unlink("\(path)/\(name).json") == 0 {
+                released.formUnion(files)
+            } else {
+                used.formUnion(files)
+            }
         }
         let files = (try? FileManager.default.contentsOfDirectory(atPath: parts)) ?? []
-        for file in files where !used.contains(file) {
+        for file in files where !used.contains(file) && (released.contains(file) || isAbandoned(file)) {
             try? FileManager.default.removeItem(atPath: parts + "/" + file)
         }
+    }
+
+    /// A recent file that no backup lists may belong to another cluster's backup that is still running.
+    private func isAbandoned(_ file: String) -> Bool {
+        let attributes = try? FileManager.default.attributesOfItem(atPath: parts + "/" + file)
+        return (attributes?[.modificationDate] as? Date).map { -$0.timeIntervalSinceNow > 86_400 } ?? false
     }
 
     // MARK: Tables

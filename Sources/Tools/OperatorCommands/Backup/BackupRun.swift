@@ -29,6 +29,8 @@ final class BackupRun: Sendable {
 
     struct Outcome {
         var name: String
+        var cluster = ""
+        var hasAccessTokens = false
         var bytes = 0
         var copied = 0
         var partitions = 0
@@ -142,8 +144,19 @@ final class BackupRun: Sendable {
 
     // MARK: Its bytes
 
+    /// nil if every node is of a release that cannot export them.
+    private func accessTokens() async throws(OperatorFailure) -> Data? {
+        for node in nodes {
+            do { return Data(try await node.send(.POST, "/backup/tokens")) } catch {
+                guard case .refused(let refusal) = error, refusal.code == "not_found" else { throw error }
+            }
+        }
+        return nil
+    }
+
     private func copy(_ cut: Cut) async throws -> Outcome {
-        var outcome = Outcome(name: "")
+        let tokens = try await accessTokens()
+        var outcome = Outcome(name: "", cluster: cut.description.cluster, hasAccessTokens: tokens != nil)
         let start = ContinuousClock.now
         for source in cut.sources {
             outcome.partitions += 1
@@ -178,7 +191,7 @@ final class BackupRun: Sendable {
         outcome.name = try folder.save(
             BackupManifest(
                 release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
-                parts: cut.sources.map(\.part)))
+                parts: cut.sources.map(\.part), accessTokens: tokens))
         return outcome
     }
 }

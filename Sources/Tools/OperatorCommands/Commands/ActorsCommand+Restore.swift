@@ -32,6 +32,7 @@ extension ActorsCommand {
         var by: String?
 
         func validate() throws {
+            try Self.validate(folders: from)
             if undo, time.at != nil { throw ValidationError("--at and --undo cannot be used together") }
         }
 
@@ -42,7 +43,7 @@ extension ActorsCommand {
             let person = SteeringArguments.person(by)
             try await common.perform { node in
                 let restore = ActorRestore(address: address, node: node, folder: folder, person: person)
-                let name = undo ? nil : try folder.name(at: time.at)
+                let name = undo ? nil : try folder.name(at: time.at, of: await restore.cluster())
                 let image =
                     if let name { try await restore.image(inBackup: name) } else {
                         try await restore.replacedImage()

@@ -1,3 +1,4 @@
+import AccessCore
 import ArgumentParser
 import Foundation
 import Identifiers
@@ -27,7 +28,8 @@ struct BackupCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("The maximum read rate, in MiB per second.", valueName: "mib"))
         var rate: Double?
 
-        @Option(help: ArgumentHelp("Keep only this many of the newest backups.", valueName: "number"))
+        @Option(
+            help: ArgumentHelp("Keep only this many of this cluster's newest backups.", valueName: "number"))
         var keep: Int?
 
         @Option(
@@ -37,6 +39,7 @@ struct BackupCommand: AsyncParsableCommand {
         var every: Age?
 
         func validate() throws {
+            try Self.validate(folders: to)
             if let rate, !(rate > 0) { throw ValidationError("--rate must be greater than 0") }
             if let keep, keep < 1 { throw ValidationError("--keep must be at least 1") }
             if let every, every.seconds < 1 { throw ValidationError("--every must be at least 1s") }
@@ -66,12 +69,24 @@ struct BackupCommand: AsyncParsableCommand {
                 let folder = BackupFolder(path: to)
                 let made = try await BackupRun(from: node, to: folder, rate: rate.map { $0 * 1_048_576 })
                     .run()
-                if let keep { try folder.keep(keep) }
                 Console.print(
                     """
                     \(made.name): \(made.partitions) partitions, \(Phrases.bytes(UInt64(made.bytes))) \
                     (\(Phrases.bytes(UInt64(made.copied))) newly copied)
                     """)
+                if !made.hasAccessTokens {
+                    Console.complain(
+                        "warning: the backup has no access tokens; upgrade the nodes to include them")
+                }
+                let others = try folder.clusters().filter { $0 != made.cluster }
+                if !others.isEmpty {
+                    Console.complain(
+                        """
+                        warning: this node belongs to cluster \(made.cluster), but \(to) also has backups of \
+                        \(others.joined(separator: ", ")); --keep does not delete those
+                        """)
+                }
+                if let keep { try folder.keep(keep, of: made.cluster) }
             }
         }
     }
@@ -81,19 +96,22 @@ struct BackupCommand: AsyncParsableCommand {
 
         @Argument(help: "The backup folder.", completion: .directory) var folder: String
 
+        func validate() throws { try Self.validate(folders: folder) }
+
         func run() throws {
             try Self.perform {
                 let folder = BackupFolder(path: folder)
-                var table = TextTable([("BACKUP", .left), ("PARTITIONS", .right), ("SIZE", .right)])
+                var table = TextTable([
+                    ("BACKUP", .left), ("PARTITIONS", .right), ("SIZE", .right), ("CLUSTER", .left),
+                ])
                 for name in try folder.names() {
-                    let parts: [BackupManifest.Part]
-                    do { parts = try folder.manifest(name).parts } catch {
+                    let manifest: BackupManifest
+                    do { manifest = try folder.manifest(name) } catch {
                         Console.complain("apus: \(error)")
                         continue
                     }
-                    table.add([
-                        name, "\(parts.count)", Phrases.bytes(UInt64(parts.reduce(0) { $0 + $1.bytes })),
-                    ])
+                    let bytes = UInt64(manifest.parts.reduce(0) { $0 + $1.bytes })
+                    table.add([name, "\(manifest.parts.count)", Phrases.bytes(bytes), manifest.cluster])
                 }
                 Console.print(table.isEmpty ? ["no backups"] : table.lines(.automatic))
             }
@@ -106,12 +124,16 @@ struct BackupCommand: AsyncParsableCommand {
 
         @Argument(help: "The backup folder.", completion: .directory) var folder: String
         @OptionGroup var time: BackupTime
+        @OptionGroup var source: BackupCluster
+
+        func validate() throws { try Self.validate(folders: folder) }
 
         func run() throws {
             try Self.perform {
                 let folder = BackupFolder(path: folder)
-                let name = try folder.name(at: time.at)
+                let name = try folder.name(at: time.at, of: source.cluster)
                 let manifest = try folder.manifest(name)
+                _ = try manifest.accessBook()
                 for part in manifest.parts { try folder.check(part) }
                 Console.print("\(name) is intact: \(manifest.parts.count) partitions")
             }
@@ -129,6 +151,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         @Argument(help: "The backup folder.", completion: .directory) var folder: String
         @OptionGroup var time: BackupTime
+        @OptionGroup var source: BackupCluster
 
         @Option(
             help: ArgumentHelp(
@@ -136,20 +159,41 @@ struct BackupCommand: AsyncParsableCommand {
             completion: .directory)
         var data: String
 
+        func validate() throws { try Self.validate(folders: folder, data) }
+
         func run() throws {
             try Self.perform {
                 let folder = BackupFolder(path: folder)
-                let name = try folder.name(at: time.at)
+                try source.requireOne(in: folder)
+                let name = try folder.name(at: time.at, of: source.cluster)
                 let manifest = try folder.manifest(name)
+                let book = try manifest.accessBook()
                 guard let origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
                 for part in manifest.parts { try folder.check(part) }
                 let tables = manifest.parts.map { (PartitionID(rawValue: $0.partition), folder.file(of: $0)) }
                 do throws(StoreError) {
                     try RestoredTables(directory: data).prepare(
-                        origin, Dictionary(uniqueKeysWithValues: tables))
+                        origin, Dictionary(uniqueKeysWithValues: tables), accessTokens: book?.encoded())
                 } catch { throw OperatorFailure.ended("\(error)") }
-                Console.print("restored backup \(name) into \(data); start a node with --data \(data)")
+                Console.print(
+                    [
+                        "restored backup \(name) into \(data); start a node with --data \(data)",
+                        "messages and changes that were acknowledged after the backup are not included",
+                    ] + Self.notes(on: book))
             }
+        }
+
+        private static func notes(on book: AccessBook?) -> [String] {
+            guard let book else {
+                return ["this backup has no access tokens; create new ones with `apus tokens create`"]
+            }
+            guard !book.grants.isEmpty else { return [] }
+            return [
+                """
+                access tokens restored: \(book.grants.count); any that you revoked after the backup are valid \
+                again, check `apus tokens list`
+                """
+            ]
         }
     }
 }
@@ -166,7 +210,33 @@ struct BackupTime: ParsableArguments {
     var at: String?
 }
 
+/// Chooses among the clusters that have backups in one folder.
+struct BackupCluster: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "Use a backup of this cluster, as shown by `apus backup list`. A prefix is enough.",
+            valueName: "id"))
+    var cluster: String?
+
+    /// After a data loss, the newest backup may be the empty one of the node that was started in its place.
+    func requireOne(in folder: BackupFolder) throws(OperatorFailure) {
+        let candidates = try folder.clusters().filter { $0.hasPrefix(cluster?.lowercased() ?? "") }
+        guard candidates.count > 1 else { return }
+        throw .ended(
+            """
+            \(folder.path) has backups of several clusters (\(candidates.joined(separator: ", "))); see \
+            `apus backup list`, and choose one with --cluster
+            """)
+    }
+}
+
 extension ParsableCommand {
+    static func validate(folders: String...) throws {
+        for folder in folders {
+            if let objection = BackupFolder.objection(to: folder) { throw ValidationError(objection) }
+        }
+    }
+
     /// Turns what goes wrong into a sentence and an exit code.
     static func perform(_ work: () throws -> Void) throws {
         do { try work() } catch let failure as OperatorFailure {

@@ -53,7 +53,7 @@ extension RunsCommand {
 
         private func awaitOne(_ address: ActorAddress, _ node: NodeConnection) async throws {
             let (method, body): (HTTPMethod, String) = input.map { (.PUT, $0) } ?? (.GET, "")
-            let document = try await node.insist(method, "/actors/\(address)", Array(body.utf8))
+            let document = try await node.insist(method, address.requestPath, Array(body.utf8))
             guard try node.decode(ActorDocument.self, from: document).run != nil else {
                 throw OperatorFailure.ended("\(address) has no run")
             }
@@ -93,7 +93,7 @@ extension RunsCommand {
         private func output(
             of address: ActorAddress, _ node: NodeConnection
         ) async throws(OperatorFailure) -> JSONValue {
-            let answer = try await node.insist(.POST, "/actors/\(address)/await")
+            let answer = try await node.insist(.POST, "\(address.requestPath)/await")
             return try node.decode(JSONValue.self, from: answer)["output"] ?? .null
         }
     }

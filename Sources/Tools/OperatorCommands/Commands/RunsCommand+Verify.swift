@@ -97,7 +97,7 @@ struct OpenRuns: ParsableArguments {
         defer { try? file.close() }
         var count = 0
         try await node.forEachActor(kind: kind, statuses: status.isEmpty ? Self.open : status) { address, _ in
-            let run = try await node.get("/actors/\(address)/history?form=stored")
+            let run = try await node.get("\(address.requestPath)/history?form=stored")
             try file.write(contentsOf: run + [UInt8(ascii: "\n")])
             count += 1
         }

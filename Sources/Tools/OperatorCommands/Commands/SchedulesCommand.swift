@@ -51,7 +51,7 @@ struct SchedulesCommand: AsyncParsableCommand {
             let address = try target.address
             try await common.perform { node in
                 let actor: SchedulesPage.Actor = try node.decode(from: await node.actor(address))
-                let bytes = try await node.get("/actors/\(address)/history?of=schedules")
+                let bytes = try await node.get("\(address.requestPath)/history?of=schedules")
                 if common.json { return Console.print(json: bytes) }
                 var table = TextTable([
                     ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left), ("NEXT", .left),

@@ -77,6 +77,6 @@ extension NodeConnection {
     package func steer(_ address: ActorAddress, _ steering: Steering) async throws(OperatorFailure) -> [UInt8]
     {
         try await insist(
-            .POST, "/actors/\(address)/\(steering.name)", steering.document.bytes, key: UUID().uuidString)
+            .POST, "\(address.requestPath)/\(steering.name)", steering.document.bytes, key: UUID().uuidString)
     }
 }

@@ -160,10 +160,10 @@ package struct NodeConnection: Sendable {
     }
 
     package func actor(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
-        try await get("/actors/\(address)")
+        try await get(address.requestPath)
     }
 
     package func history(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
-        try await get("/actors/\(address)/history")
+        try await get("\(address.requestPath)/history")
     }
 }

@@ -69,7 +69,8 @@ test("each place has a URL that leads there again", () => {
   assert.deepEqual(route.typedAddress("http://127.0.0.1:7420/actors/order/a%20b").key, ["a b"])
   assert.equal(route.typedAddress("just words"), undefined)
   const paths = [[["a/b", ""], "a%2Fb/"], [["x", "history"], "x/%68istory"],
-    [["actions", "?#"], "%61ctions/%3F%23"]]
+    [["actions", "?#"], "%61ctions/%3F%23"], [["x", "events", "e"], "x/%65vents/e"],
+    [["x", "await"], "x/%61wait"]]
   for (const [key, path] of paths) assert.equal(route.requestPath({ kind: "k", key }), `actors/k/${path}`)
   assert.throws(() => route.requestPath({ kind: "k", key: ["a", ".."] }), TypeError)
 })

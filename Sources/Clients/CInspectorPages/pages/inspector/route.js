@@ -40,8 +40,11 @@ export function typedAddress(text) {
   return place.page === "actor" && /^[\w-]{1,64}$/.test(place.kind ?? "") ? place : undefined
 }
 
-/** Words that end a path of the protocol; a part of a key that is one of them is written otherwise. */
-const suffixes = /^(actions|queues|history|database|pause|resume|cancel|recover|park|release|rewind|restart)$/
+/**
+ * A key part that could be taken for a word of a route, such as `history` or `actions`. Nodes match these
+ * words literally, so escaping the first letter makes the part unambiguous.
+ */
+const routeWord = /^[a-z]{2,}$/
 
 /**
  * The path of an actor as requests have it.
@@ -50,6 +53,6 @@ const suffixes = /^(actions|queues|history|database|pause|resume|cancel|recover|
  */
 export function requestPath({ kind, key }) {
   if (key.includes(".") || key.includes("..")) throw new TypeError("no browser asks for a path with dots")
-  return ["actors", kind, ...key.map(part => suffixes.test(part)
+  return ["actors", kind, ...key.map(part => routeWord.test(part)
     ? `%${part.charCodeAt(0).toString(16)}${part.slice(1)}` : encodeURIComponent(part))].join("/")
 }

@@ -1,0 +1,143 @@
+import AccessCore
+import Apus
+import ArgumentParser
+import ClientGateway
+import ClientProtocol
+import ClusterMembership
+import ConsensusCore
+import ConsensusStore
+import Foundation
+import Identifiers
+import Logging
+import NIOHTTP1
+import NodeAssembly
+import PartitionStore
+import PlacementCore
+import Testing
+import TimeAndChance
+
+@testable import OperatorCommands
+
+private struct Note: DurableActor {
+    struct State: DurableState { var text = "" }
+    func run(_ workflow: inout Workflow<Self>) async throws {}
+}
+
+private struct Notes: Registry { let note = Note() }
+
+@Suite("Backups keep tokens and spare other clusters", .timeLimit(.minutes(5)))
+final class BackupSafetyTests {
+    private let place = NSTemporaryDirectory() + "apus-backup-safety-\(UUID())"
+    private var folder: BackupFolder { BackupFolder(path: place + "/backups") }
+
+    deinit { try? FileManager.default.removeItem(atPath: place) }
+
+    private func start(_ name: String) async throws -> (node: Node, connection: NodeConnection) {
+        let node = try await Node.start(
+            Notes(), configuration: NodeConfiguration(dataDirectory: "\(place)/\(name)", port: 0),
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+        return (node, NodeConnection(NodeLocation(host: "127.0.0.1", port: node.port)))
+    }
+
+    private func restore(to name: String, _ options: String...) throws {
+        try BackupCommand.Restore.parse([folder.path, "--data", "\(place)/\(name)"] + options).run()
+    }
+
+    /// Writes a backup with one table file, without a node.
+    private func fake(_ name: String, cluster: String, position: UInt64) throws -> String {
+        try folder.make()
+        let part = BackupManifest.Part(partition: 0, position: position, hash: "1", bytes: 1)
+        let manifest = BackupManifest(release: "", cluster: cluster, partitions: 1, seed: "", parts: [part])
+        try JSONEncoder().encode(manifest).write(to: URL(filePath: "\(folder.path)/\(name).json"))
+        try Data([0]).write(to: URL(filePath: folder.file(of: part)))
+        return part.fileName
+    }
+
+    @Test("Access tokens are restored on a single node and in a bootstrapped cluster")
+    func tokens() async throws {
+        var book = AccessBook()
+        book.add(
+            AccessGrant(
+                digest: Array(repeating: 7, count: AccessGrant.digestBytes), name: "shop", scopes: .call,
+                createdAt: Timestamp(rawValue: 1)))
+        try await start("first").node.stop()
+        try Data(book.encoded()).write(to: URL(filePath: place + "/first/access"))
+        let first = try await start("first")
+        #expect(try await BackupRun(from: first.connection, to: folder, rate: nil).run().hasAccessTokens)
+        try await first.node.stop()
+
+        try restore(to: "single")
+        let single = try await start("single")
+        #expect(try await single.connection.send(.POST, "/backup/tokens") == book.encoded())
+        try await single.node.stop()
+
+        try restore(to: "member")
+        let directory = try MemberDirectory.open(place + "/member")
+        let profile = NodeProfile(meshAddress: "127.0.0.1:1", clientAddress: "127.0.0.1:2")
+        let membership = try directory.found(Founding(), profile: profile, at: Timestamp(rawValue: 2))
+        let (_, stored) = try ConsensusStore.open(
+            directory: directory.consensusDirectory, replica: membership.replica)
+        #expect(try ClusterState.decode(stored.snapshot.state).map?.access == book)
+    }
+
+    @Test("Retention deletes only the cluster's own backups, and no table of a backup in progress")
+    func retention() throws {
+        let names = (1...4).map { "2027-01-0\($0)T00-00-00Z" }
+        let files = try zip(names, ["a", "b", "b", "b"]).enumerated().map { index, backup in
+            try fake(backup.0, cluster: backup.1, position: UInt64(index))
+        }
+        for (file, age) in [("running.db", 60.0), ("abandoned.db", 200_000)] {
+            let path = "\(folder.path)/parts/\(file)"
+            try Data([0]).write(to: URL(filePath: path))
+            try FileManager.default.setAttributes([.modificationDate: Date() - age], ofItemAtPath: path)
+        }
+        try folder.keep(2, of: "b")
+        #expect(try folder.names() == [names[0], names[2], names[3]])
+        let left = try FileManager.default.contentsOfDirectory(atPath: folder.path + "/parts")
+        #expect(Set(left) == [files[0], files[2], files[3], "running.db"])
+        #expect(try folder.name(at: nil, of: "a") == names[0])
+
+        let time = try Date("2027-01-01T00:00:00Z", strategy: .iso8601)
+        #expect(folder.freeName(for: "b", at: time) == "2027-01-01T00-00-01Z")
+        #expect(folder.freeName(for: "a", at: time) == names[0])
+    }
+
+    @Test("A restore from a folder with several clusters needs --cluster")
+    func severalClusters() async throws {
+        let (node, connection) = try await start("first")
+        let made = try await BackupRun(from: connection, to: folder, rate: nil).run()
+        try await node.stop()
+        _ = try fake("2001-01-01T00-00-00Z", cluster: "other", position: 1)
+        #expect(throws: ExitCode.self) { try self.restore(to: "data") }
+        try restore(to: "data", "--cluster", String(made.cluster.prefix(6)))
+        #expect(try RestoredTables(directory: place + "/data").origin()?.cluster == ClusterID(made.cluster))
+    }
+
+    @Test(
+        "A URL is not taken for a folder", arguments: ["s3://bucket/x", "GS://b", "s3:/b", "file:///b", ""])
+    func urls(path: String) {
+        #expect(throws: (any Error).self) { try BackupCommand.Create.parse(["--to", path]) }
+        #expect(throws: (any Error).self) { try BackupCommand.List.parse([path]) }
+    }
+
+    @Test("A folder name may contain a colon", arguments: ["./s3:/b", "/mnt/a://b", "daily:1"])
+    func folders(path: String) { #expect(BackupFolder.objection(to: path) == nil) }
+
+    @Test("The path of an actor whose key ends in route words reaches that actor")
+    func routeWords() throws {
+        let words = ["history", "actions", "queues", "database", "events", "await", "query"] + Steering.names
+        for parts in words.flatMap({ [[$0], ["u", $0], ["u", $0, "x1"], [$0, $0, $0]] }) {
+            let address = ActorAddress(kind: try ActorKind("note"), key: try ActorKey(parts))
+            let requests: [(String, String, HTTPRoute.Verb)] = [
+                ("GET", "", .describe), ("DELETE", "", .destroy), ("GET", "/history", .history),
+                ("POST", "/pause", .steer("pause")), ("POST", "/await", .awaitRun),
+                ("POST", "/database/query", .database(.query)), ("POST", "/actions/a", .action("a")),
+            ]
+            for (method, suffix, verb) in requests {
+                let route = try HTTPRoute(method: method, uri: address.requestPath + suffix)
+                #expect(route == .actor(address, verb))
+            }
+        }
+    }
+}
