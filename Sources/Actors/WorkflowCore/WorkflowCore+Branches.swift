@@ -119,6 +119,9 @@ extension WorkflowCore {
         trunk.crashes > 0 || branches.values.contains { $0.crashes > 0 }
     }
 
+    /// The code of a branch has returned, so the crash happened in another one.
+    public mutating func noteEnd(of branch: Node) { branches[branch.index]?.crashes = 0 }
+
     /// Whether anything of the run has got further since a time; attempts of steps that go on have not.
     public func hasProgressed(since time: UInt64) -> Bool {
         items.contains { item in

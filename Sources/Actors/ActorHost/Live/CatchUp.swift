@@ -46,12 +46,12 @@ extension LiveActor {
     }
 
     /// Whether a crash may have interrupted a step that the replay has not reached, and so not recorded, yet.
-    var hasUnrecordedSteps: Bool { code.catchUp != nil && !run.isClosed && run.history.hasUncountedCrash }
+    var hasUnrecordedSteps: Bool { code.catchUp != nil && !run.isClosed && run.hasUnreachedCrashSite }
 
     /// Delays the end of a branch, which can end its race, until interrupted steps are in the history.
     func afterInterruptedStepsAreFound(besides branch: WorkflowCore.Node, _ end: @escaping () -> Void) {
         guard let catchUp = code.catchUp, !run.isClosed, run.history.isOpen(branch) else { return end() }
-        run.history.getFurther(at: branch)
+        run.history.noteEnd(of: branch)
         guard hasUnrecordedSteps || !catchUp.branchEnds.isEmpty else { return end() }
         code.catchUp?.branchEnds.append(end)
         arm()

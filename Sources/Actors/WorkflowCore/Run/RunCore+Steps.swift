@@ -308,6 +308,14 @@ extension RunCore {
         return step.operation(.retrying(at: time.rawValue, interruptions: step.interruptions))
     }
 
+    /// Whether code that is still replaying may reach a step that the last crash interrupted.
+    public var hasUnreachedCrashSite: Bool {
+        guard history.hasUncountedCrash else { return false }
+        let waitingForForks = Set(forks.keys.map { history.branch(of: $0).index })
+        return history.trunk.crashes > 0 && !waitingForForks.contains(0)
+            || history.branches.contains { $0.value.crashes > 0 && !waitingForForks.contains($0.key) }
+    }
+
     /// How many attempts run.
     public var attempts: Int { steps.values.count { $0.phase == .running } }
 
