@@ -1,6 +1,7 @@
 import Apus
 import ClientProtocol
 import Logging
+import Testing
 import WorkflowTrials
 
 /// A registry with one kind whose run is whatever the test says.
@@ -149,8 +150,26 @@ struct Oops: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// Runs a script live, hibernated and crashed after each record.
-@discardableResult
+/// Runs a script live, hibernated and crashed after each record, and requires the expected result each time.
+func inAllWays<Observation: Equatable & Sendable>(
+    expecting expected: Observation, options: ActorOptions = ActorOptions(),
+    _ script: @escaping LabActor.Script, _ body: @Sendable (TrialNode<Lab>) async throws -> Observation
+) async throws {
+    let observation = try await inAllWays(options: options, script, body).observation
+    #expect(observation == expected)
+}
+
+/// Runs a script live and hibernated, and requires the expected result each time.
+func withoutCrashes<Observation: Equatable & Sendable>(
+    expecting expected: Observation, _ script: @escaping LabActor.Script,
+    _ body: @Sendable (TrialNode<Lab>) async throws -> Observation
+) async throws {
+    let observation = try await withoutCrashes(script, body)
+    #expect(observation == expected)
+}
+
+/// Runs a script live, hibernated and crashed after each record. The caller must check the result: executions
+/// that agree can all be wrong.
 func inAllWays<Observation: Equatable & Sendable>(
     options: ActorOptions = ActorOptions(), _ script: @escaping LabActor.Script,
     _ body: @Sendable (TrialNode<Lab>) async throws -> Observation
@@ -158,8 +177,7 @@ func inAllWays<Observation: Equatable & Sendable>(
     try await Trial { Lab($0, options: options, script) }.run(body)
 }
 
-/// Runs a script live and hibernated.
-@discardableResult
+/// Runs a script live and hibernated. The caller must check the result.
 func withoutCrashes<Observation: Equatable & Sendable>(
     options: ActorOptions = ActorOptions(), _ script: @escaping LabActor.Script,
     _ body: @Sendable (TrialNode<Lab>) async throws -> Observation

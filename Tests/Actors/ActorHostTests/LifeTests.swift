@@ -137,7 +137,7 @@ struct LifeTests {
 
     @Test("A13 A2: a creation that is asked for again after a lost reply is no duplicate")
     func creationAgain() async throws {
-        try await inAllWays(Self.idle) { node in
+        try await inAllWays(expecting: [nil, nil, nil, "actor.duplicate_key"], Self.idle) { node in
             let create = ActorRequest.Operation.create(input: nil)
             var seen: [String?] = []
             for _ in 0..<3 {
@@ -150,7 +150,7 @@ struct LifeTests {
 
     @Test("A2: an actor is destroyed while its step runs, and the late result goes nowhere")
     func destroyedUnderAStep() async throws {
-        try await withoutCrashes { workflow, log in
+        try await withoutCrashes(expecting: ["actor.not_found", "100"]) { workflow, log in
             let life = log.entries.count
             try await workflow.step("long", timeout: nil) {
                 log.note("begin \(life)")

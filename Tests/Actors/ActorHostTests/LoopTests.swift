@@ -83,7 +83,8 @@ struct LoopTests {
     @Test("W40: crashes at each record around the pruning line leave the same history")
     func pruningWithCrashes() async throws {
         let options = ActorOptions(retainedIterations: 2)
-        try await inAllWays(options: options) { workflow, log in
+        let expected = ["waiting", "9", "[4, 5]", "12"]
+        try await inAllWays(expecting: expected, options: options) { workflow, log in
             _ = try await workflow.loop("rounds", state: 0) { loop, round in
                 try await loop.step("work") { [round] in log.note("\(round)") }
                 _ = try await loop.loop("inner", state: 0) { inner, count in
@@ -167,7 +168,7 @@ struct LoopTests {
 
     @Test("W80: since is when the state began, awake and asleep")
     func since() async throws {
-        try await withoutCrashes { workflow, _ in
+        try await withoutCrashes(expecting: "true") { workflow, _ in
             try await workflow.sleep("nap", for: .hours(1))
             _ = try await workflow.next("take", from: \.jobs)
         } _: { node in

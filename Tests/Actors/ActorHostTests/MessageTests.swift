@@ -249,7 +249,8 @@ struct MessageTests {
         let script = Self.script { workflow in
             _ = try await workflow.call("first", \Lab.lab, "e") { $0.add(4) }
         }
-        try await inAllWays(script) { node in
+        // Each of the two callers adds 4 once.
+        try await inAllWays(expecting: "8", script) { node in
             try await node.create()
             try await node.until("e was called") {
                 // What came before its partition was served comes again after a while.

@@ -91,7 +91,7 @@ struct ReplayTests {
             let attempts = Set(effects.filter { $0.name == "one" }.map(\.attempt))
             #expect(effects.map(\.name) == names, "\(key): \(attempts)")
         }
-        try await inAllWays(script) { node in
+        try await inAllWays(expecting: ["completed", "one", "two"], script) { node in
             try await node.create("ephemeral")
             return [try await node.end("ephemeral")] + node.effects.distinctNames
         }
@@ -117,7 +117,10 @@ struct ReplayTests {
             try await workflow.step("step") { log.note("step") }
             if fails { throw Oops("on purpose") }
         }
-        try await inAllWays(script) { node in
+        // Three actions, the status, the failure, the number of later effects, and whether the step is recorded.
+        let completed = ["1", "2", "3", "completed", "", "0", "true"]
+        let failed = ["1", "2", "3", "failed", "on purpose", "0", "true"]
+        try await inAllWays(expecting: completed + failed, script) { node in
             var seen: [String] = []
             for key in ["works", "fails"] {
                 try await node.create(key)

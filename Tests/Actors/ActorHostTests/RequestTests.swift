@@ -251,7 +251,7 @@ struct RequestTests {
 
     @Test("A31 A12: many requests at once are each answered with their own reply")
     func manyAtOnce() async throws {
-        try await inAllWays(Self.idle) { node in
+        try await inAllWays(expecting: 8, Self.idle) { node in
             let replies = try await withThrowingTaskGroup(of: (Int, String?).self) { group in
                 for number in 0..<8 {
                     group.addTask { (number, try await node.request("lab", "a", "asks", #""\#(number)""#)) }

@@ -24,7 +24,7 @@ struct StepTests {
                 return round == 2 ? .done(round) : .again
             }
         }
-        try await inAllWays(script) { node in
+        try await inAllWays(expecting: ["completed", "completed"], script) { node in
             var seen: [String] = []
             for key in ["a", "b"] {
                 try await node.create(key)
