@@ -27,7 +27,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 
 .DEFAULT_GOAL := help
 .PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist format clean
-.PHONY: test-fast api-check docs
+.PHONY: test-fast test-product api-check docs
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check
 
 help: ## List the targets
@@ -52,6 +52,10 @@ test: deps lint ## Check the style, build, and run all tests
 
 test-fast: deps ## Run only the pure test suites, in parallel
 	swift test --disable-xctest --parallel --filter '$(FAST_TESTS)'
+
+test-product: deps ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
+	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \
+		APUS_PRODUCT_FEATURES=$(FEATURES) swift test --disable-xctest --no-parallel --filter '^ProductTests\.'
 
 api-check: deps ## Fail if the public API breaks programs written for LAST_RELEASE
 	swift package diagnose-api-breaking-changes $(LAST_RELEASE) $(addprefix --targets ,$(PUBLIC_MODULES))

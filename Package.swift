@@ -321,6 +321,9 @@ let package = Package(
         .executableTarget(
             name: "ReleasedProgram", dependencies: ["Apus", "ApusClient", "ApusNode"],
             path: "Tests/Released/6164b99", exclude: ["data.tar.gz"]),
+        .executableTarget(
+            name: "SecondReleasedProgram", dependencies: ["Apus", "ApusClient", "ApusHTTP", "ApusNode"],
+            path: "Tests/Released/36ae3b2", exclude: ["data.tar.gz"]),
 
         tests("IdentifiersTests", in: "Base"),
         tests("ByteCodingTests", in: "Base"),
@@ -396,6 +399,13 @@ let package = Package(
                 "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy", logging,
                 arguments,
             ] + nio),
+        tests(
+            "ProductTests", in: "API",
+            [
+                "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "HTTPCalls",
+                "MeshProtocol", "MeshTransport", "NodeAssembly", "OperatorCommands", "TestAids", logging,
+                arguments,
+            ] + nio),
         tests("ReadmeTests", in: "API", ["Apus", "ApusHTTP", "ApusNode", "ApusClient", "ApusTesting"]),
 
         tests("OperatorTests", in: "Tools", ["OperatorCommands", "HTTPCalls", "ClientProtocol", arguments]),
@@ -420,7 +430,7 @@ let package = Package(
                 "Announced", "OutsideWorld", "ApusCommand", "RogueNode", "RogueActors", "ReleasedProgram",
                 "FaultProxy", "Linearizability", "ClusterMembership", "MeshTransport", "MeshProtocol",
                 "PartitionStore", "PlacementCore", "ApusClient", "ClientProtocol", "LoadVerifier",
-                "OperatorCommands", "TestAids", "SteeredShop",
+                "OperatorCommands", "TestAids", "SteeredShop", "SecondReleasedProgram",
             ] + nio),
 
         // Tests of the tests, and of the house

@@ -2,43 +2,48 @@ import Foundation
 import Testing
 
 extension ProcessTests {
-    /// What was written against a released state goes on working. The program and its data are as they were
-    /// then; see Tests/Released.
+    /// Programs written against a release still compile unchanged and find their data; see Tests/Released.
     @Suite("Released programs and their data", .timeLimit(.minutes(3)))
     struct ReleasedTests {
-        private static let state = "6164b99"
+        /// The commit of each release, and the target that builds its program.
+        private static let releases = [
+            (commit: "6164b99", program: "ReleasedProgram"),
+            (commit: "36ae3b2", program: "SecondReleasedProgram"),
+        ]
 
-        private static func run(_ arguments: [String]) async throws -> String {
-            let program = try ChildProcess(try Programs.path("ReleasedProgram"), arguments)
+        private static func run(_ name: String, _ arguments: [String]) async throws -> String {
+            let program = try ChildProcess(try Programs.path(name), arguments)
             #expect(
                 try await program.waitForEnd(within: .seconds(60)) == .exited(0), "\(program.output.text)")
             return program.output.text
         }
 
-        @Test("The data that a program has stored opens whole")
-        func data() async throws {
-            try await ProcessFixture.with(program: "ReleasedProgram") { fixture in
+        @Test("The data that a program has stored opens whole", arguments: releases)
+        func data(commit: String, program: String) async throws {
+            try await ProcessFixture.with(program: program) { fixture in
                 let archive = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
                     .deletingLastPathComponent().deletingLastPathComponent()
-                    .appendingPathComponent("Released/\(Self.state)/data.tar.gz")
+                    .appendingPathComponent("Released/\(commit)/data.tar.gz")
                 let tar = try ChildProcess("/bin/tar", ["-xzf", archive.path, "-C", fixture.directory])
                 try #require(try await tar.waitForEnd() == .exited(0), "\(tar.output.text)")
                 try await fixture.startNode(data: fixture.directory + "/base-data")
-                let told = try await Self.run(["check", "http://127.0.0.1:\(try await fixture.port())"])
-                #expect(told.contains("ok: everything that was stored then is served"), "\(told)")
+                let url = "http://127.0.0.1:\(try await fixture.port())"
+                let output = try await Self.run(program, ["check", url])
+                #expect(output.contains("ok: everything that was stored then is served"), "\(output)")
                 #expect(try await fixture.stopNode() == .exited(0))
             }
         }
 
-        @Test("The program compiles and works with data of its own")
-        func program() async throws {
-            try await ProcessFixture.with(program: "ReleasedProgram") { fixture in
+        @Test("The program compiles and works with data of its own", arguments: releases.map(\.program))
+        func program(name: String) async throws {
+            try await ProcessFixture.with(program: name) { fixture in
                 try await fixture.startNode()
-                _ = try await Self.run(["fill", "http://127.0.0.1:\(try await fixture.port())"])
+                _ = try await Self.run(name, ["fill", "http://127.0.0.1:\(try await fixture.port())"])
                 try await fixture.killNode()
                 try await fixture.startNode()
-                let told = try await Self.run(["check", "http://127.0.0.1:\(try await fixture.port())"])
-                #expect(told.contains("ok: "), "\(told)")
+                let url = "http://127.0.0.1:\(try await fixture.port())"
+                let output = try await Self.run(name, ["check", url])
+                #expect(output.contains("ok: "), "\(output)")
             }
         }
     }

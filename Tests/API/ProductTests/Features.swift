@@ -1,0 +1,15 @@
+/// The features that the whole-product test combines.
+enum Features {
+    static let all: [any Feature.Type] = [
+        Actions.self, Databases.self, Schedules.self, Queues.self, IdempotencyKeys.self, Orders.self,
+        ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Time.self, Hibernation.self,
+        Crashes.self, Deployments.self, ActionLimits.self, RunLimits.self,
+    ]
+
+    static func named(_ name: String) throws -> any Feature.Type {
+        guard let feature = all.first(where: { $0.name == name }) else {
+            throw Violation("the feature exists", "no feature is named \(name)")
+        }
+        return feature
+    }
+}

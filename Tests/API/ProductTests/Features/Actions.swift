@@ -1,0 +1,48 @@
+import Apus
+
+/// Synchronous and asynchronous actions. A successful action takes effect once, a failed one not at all.
+struct Actions: Feature {
+    enum Operation: Codable {
+        case append(Int)
+        case appendAsync(Int)
+        case appendAndThrow(Int)
+        /// Grows the state past the size from which the host stores edits in place of whole values.
+        case pad(bytes: Int)
+    }
+
+    private var expected: [Int] = []
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let (id, bytes) = (dice.id(), dice.pick([0, 4_000, 9_000]))
+        return dice.pick([
+            .append(id), .append(id), .appendAsync(id), .appendAndThrow(id), .pad(bytes: bytes),
+        ])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        switch operation {
+        case .append(let id):
+            if try await actor.call(Self.self, operation) { expected.append(id) }
+        case .appendAsync(let id):
+            if try await actor.call(Self.self, operation, action: "performAsync") { expected.append(id) }
+        case .appendAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
+        case .pad: _ = try await actor.call(Self.self, operation)
+        }
+    }
+
+    func check(_ actor: TestActor) async throws {
+        try verify(
+            actor.list(Self.name) == expected, "an acknowledged action takes effect once",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        switch operation {
+        case .append(let id), .appendAsync(let id): turn.append(id, to: name)
+        case .appendAndThrow(let id):
+            turn.append(id, to: name)
+            throw ActorError("expected", "the action fails on purpose")
+        case .pad(let bytes): turn.state.padding = filler(bytes)
+        }
+    }
+}

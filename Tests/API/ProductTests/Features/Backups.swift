@@ -1,0 +1,78 @@
+import Foundation
+
+/// `apus backup create`, `apus backup restore` and `apus actors restore`.
+struct Backups: Feature {
+    enum Operation: Codable {
+        case create, restoreAll
+        /// Restores one actor: this index into the actors of the backup, wrapping around.
+        case restoreActor(Int)
+        /// Backs up another, empty deployment into a copy of the folder, with `--keep 1`.
+        case pruneFromOtherCluster
+    }
+
+    private struct Backup {
+        let folder: String
+        let models: [String: ActorModel]
+        /// The actors that can be restored alone.
+        let actors: [String]
+    }
+
+    private var latest: Backup?
+
+    static var targets: [String] { [ActorKeys.deployment] }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        if dice.oneIn(40) { return .pruneFromOtherCluster }
+        let actor = Operation.restoreActor(dice.number(0...11))
+        return dice.pick([.create, .create, .restoreAll, actor, actor])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let (world, deployment) = (actor.world, actor.deployment)
+        guard let backup = latest, !operation.isCreate else {
+            let folder = latest?.folder ?? deployment.newPath()
+            try await world.apus(
+                ["backup", "create", "--to", folder, "--keep", "2"], port: deployment.ports[0])
+            let actors = ActorKeys.all.filter { world.actor($0).exists && $0 != ActorKeys.child }
+            latest = Backup(folder: folder, models: world.models, actors: actors)
+            return
+        }
+        switch operation {
+        case .create: break
+        case .restoreAll:
+            let directory = deployment.newPath()
+            try await world.apus(["backup", "restore", backup.folder, "--data", directory], port: nil)
+            try await deployment.bootstrap(from: directory)
+            for (key, model) in backup.models { world.actor(key).restoreModel(from: model, .deployment) }
+        case .restoreActor(let index):
+            guard !backup.actors.isEmpty else { return }
+            let key = backup.actors[index % backup.actors.count]
+            try await world.apus(
+                ["actors", "restore", "subject", key, "--from", backup.folder, "--yes"],
+                port: deployment.ports[0])
+            if let model = backup.models[key] { world.actor(key).restoreModel(from: model, .actor) }
+        case .pruneFromOtherCluster where !world.isReference: try await prune(backup.folder, world)
+        case .pruneFromOtherCluster: break
+        }
+    }
+
+    private func prune(_ folder: String, _ world: World) async throws {
+        let copy = world.deployment.newPath()
+        try FileManager.default.copyItem(atPath: folder, toPath: copy)
+        let before = try FileManager.default.subpathsOfDirectory(atPath: copy)
+        let other = try Deployment(nodes: 1, idleTimeout: .seconds(1))
+        try await other.bootstrap()
+        // Backups are named after the second in which they finish.
+        try await Task.sleep(for: .seconds(1))
+        // The command may reject the folder.
+        try? await world.apus(["backup", "create", "--to", copy, "--keep", "1"], port: other.ports[0])
+        await other.remove()
+        let deleted = Set(before).subtracting(try FileManager.default.subpathsOfDirectory(atPath: copy))
+        try verify(
+            deleted.isEmpty, "--keep deletes no backup of another cluster", "deleted \(deleted.sorted())")
+    }
+}
+
+extension Backups.Operation {
+    fileprivate var isCreate: Bool { if case .create = self { true } else { false } }
+}

@@ -1,0 +1,48 @@
+/// Crashes, graceful restarts and failover. The reference run skips them.
+struct Crashes: Feature {
+    enum Operation: Codable {
+        case crashAll
+        case restartGracefully(node: Int)
+        /// Crashes a node and leaves it down until the next of these operations. A single node restarts.
+        case failOver(node: Int)
+        case crashDuringNextRequest(afterMicroseconds: Int)
+    }
+
+    /// Ten crashes under one step quarantine its run by design, and each takes seconds in a cluster.
+    private static let crashesMax = 4
+    private var count = 0
+
+    static var targets: [String] { [ActorKeys.deployment] }
+    static var closing: [Operation] { [.crashAll] }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let (node, delay) = (dice.number(0...2), dice.number(0...6_000))
+        return dice.pick([
+            .crashAll, .restartGracefully(node: node), .failOver(node: node), .failOver(node: node),
+            .crashDuringNextRequest(afterMicroseconds: delay),
+        ])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let deployment = actor.deployment
+        guard !actor.world.isReference, count < Self.crashesMax else { return }
+        count += 1
+        switch operation {
+        case .failOver(let node) where deployment.isCluster:
+            try await deployment.start(deployment.nodes)
+            try await deployment.awaitReplicas()
+            await deployment.crash([node])
+        case .crashAll, .failOver:
+            await deployment.crash(deployment.nodes)
+            try await deployment.start(deployment.nodes)
+        case .restartGracefully(let node):
+            try await deployment.start(deployment.nodes)
+            try await deployment.awaitReplicas()
+            try await deployment.stop(node % deployment.nodes.count)
+            try await deployment.start(deployment.nodes)
+        case .crashDuringNextRequest(let delay): actor.world.crashDelay = .microseconds(delay)
+        }
+    }
+
+    func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {}
+}

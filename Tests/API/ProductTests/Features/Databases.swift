@@ -1,0 +1,62 @@
+import Apus
+import OperatorCommands
+
+/// The actor's SQL database, changed by actions and by operators.
+struct Databases: Feature {
+    enum Operation: Codable {
+        case insert(Int, bytes: Int)
+        case insertAndThrow(Int)
+        case insertAsOperator(Int)
+        case deleteMultiples(of: Int)
+        case read
+    }
+
+    private var rows: [Int] = []
+
+    static var migrations: [SQL] { ["CREATE TABLE entry (id INTEGER NOT NULL, body BLOB)"] }
+    static var closing: [Operation] { [.read] }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let (id, bytes) = (dice.id(), dice.pick([10, 5_000, 40_000]))
+        return dice.pick([
+            .insert(id, bytes: bytes), .insert(id, bytes: 1), .insertAndThrow(id), .insertAsOperator(id),
+            .deleteMultiples(of: 3), .read, .read,
+        ])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        switch operation {
+        case .insert(let id, _):
+            if try await actor.call(Self.self, operation) { rows.append(id) }
+        case .insertAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
+        case .deleteMultiples(let divisor):
+            if try await actor.call(Self.self, operation) { rows.removeAll { $0 % divisor == 0 } }
+        case .insertAsOperator(let id):
+            guard actor.exists, !actor.isParked else { return }
+            let body = #"{"sql":"INSERT INTO entry (id) VALUES (?)","parameters":[\#(id)],"write":true}"#
+            let response = try await actor.post("database/query", body)
+            try verify(response.isSuccess, "an operator can write SQL", "\(response)")
+            rows.append(id)
+        case .read:
+            guard actor.exists, !actor.isParked else { return }
+            let response = try await actor.post(
+                "database/query", #"{"sql":"SELECT id FROM entry ORDER BY id"}"#)
+            let found = response.body["rows"]?.array?.compactMap { $0.array?.first?.integer }
+            try verify(
+                found == rows.sorted(), "acknowledged rows exist once", "\(response), expected \(rows)")
+        }
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        switch operation {
+        case .insert(let id, let bytes):
+            _ = try turn.db.execute("INSERT INTO entry VALUES (\(id), randomblob(\(bytes)))")
+        case .insertAndThrow(let id):
+            _ = try turn.db.execute("INSERT INTO entry (id) VALUES (\(id))")
+            throw ActorError("expected", "the action fails on purpose")
+        case .deleteMultiples(let divisor):
+            _ = try turn.db.execute("DELETE FROM entry WHERE id % \(divisor) = 0")
+        case .insertAsOperator, .read: break
+        }
+    }
+}

@@ -1,0 +1,123 @@
+import OperatorCommands
+
+/// Slow and failing services, and the invariants of all steps: keys, history, compensation and `onCancel`.
+struct Effects: Feature {
+    enum Operation: Codable { case set(service: String, to: MockServices.Mode) }
+
+    private static let services = ["deliver", "reserve", "charge", "ship"]
+
+    /// The index of the first service call of the current execution. Commands may delete earlier history.
+    private var firstEffect = 0
+    /// The indexes of the service calls before which an operator asked to repeat work under new keys.
+    private var resets: [Int] = []
+    /// The calls that the last rewind or restart interrupted, until a check has verified them.
+    private var interrupted: [MockServices.Effect] = []
+    /// The cancellation of the current execution, and how often `onCancel` had run before it.
+    private var cancellation: (rollback: Bool, earlierHooks: Int)?
+
+    static var targets: [String] { [ActorKeys.deployment] }
+    static var closing: [Operation] { services.map { .set(service: $0, to: .normal) } }
+
+    static func opening(_ dice: inout Dice) -> [Operation] {
+        services.filter { _ in dice.oneIn(3) }.map { .set(service: $0, to: .hanging) }
+    }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let service = dice.pick(services)
+        if service == "charge", dice.oneIn(4) { return .set(service: service, to: .rejecting) }
+        return .set(service: service, to: dice.pick([.normal, .hanging]))
+    }
+
+    func perform(_ operation: Operation, on actor: TestActor) async throws {
+        if case .set(let service, let mode) = operation { actor.deployment.services.set(mode, for: service) }
+    }
+
+    mutating func check(_ actor: TestActor) async throws {
+        try checkKeys(actor)
+        guard actor.exists, !actor.isParked else { return }
+        let current = actor.effects.filter { $0.offset >= firstEffect }.map(\.element)
+        // A step that is still in flight, or that a crash interrupted, is recorded when an attempt ends.
+        let inFlight = current.filter { $0.outcome == .inFlight }.map(\.key)
+        let ended = current.filter { $0.outcome != .lostInCrash && !inFlight.contains($0.key) }
+        try await checkHistory(contains: ended + interrupted, actor)
+        let isChild = actor.key == ActorKeys.child
+        let isRolledBack = actor.status == "cancelled" && (cancellation?.rollback == true || isChild)
+        let compensable = (isRolledBack || actor.status == "failed" ? current : []) + interrupted
+        for effect in compensable where effect.needsCompensation && actor.status != "paused" {
+            try verify(
+                current.contains { $0.work == "\(ServiceClient.compensationStep) \(effect.work)" },
+                "a rollback compensates every effect that asked for it",
+                "\(effect.work) is \(effect.outcome) and not compensated; \(actor.runSummary)")
+        }
+        if let cancellation, actor.status == "cancelled" {
+            try verify(
+                actor.list(Self.name).count == cancellation.earlierHooks + 1, "onCancel runs once",
+                "\(actor.list(Self.name).count - cancellation.earlierHooks) calls; \(actor.runSummary)")
+        }
+        interrupted = []
+        // The parent can restart the child at any time, so each of the child's calls is verified only once.
+        if isChild {
+            firstEffect =
+                actor.effects.first { $0.element.outcome == .inFlight }?.offset
+                ?? actor.deployment.services.effects.count
+        }
+    }
+
+    private func checkKeys(_ actor: TestActor) throws {
+        let all = actor.deployment.services.effects
+        for (index, effect) in actor.effects {
+            if let other = all[..<index].first(where: { $0.key == effect.key && $0.work != effect.work }) {
+                throw Violation(
+                    "different effects have different idempotency keys",
+                    "\(other.work) and \(effect.work) both have \(effect.key)")
+            }
+            // These calls can belong to either side of a reset.
+            let isAmbiguous = actor.key == ActorKeys.child || effect.step == ServiceClient.compensationStep
+            guard let previous = all[..<index].lastIndex(where: { $0.work == effect.work }),
+                !resets.contains(where: { isAmbiguous || (previous < $0 && $0 <= index) })
+            else { continue }
+            try verify(
+                all[previous].key == effect.key, "a repeated effect keeps its idempotency key",
+                "\(effect.work) has \(all[previous].key), then \(effect.key)")
+        }
+    }
+
+    private func checkHistory(contains effects: [MockServices.Effect], _ actor: TestActor) async throws {
+        var (missing, history) = (effects, "")
+        for query in ["", "?run=previous"] where !missing.isEmpty {
+            history += try await actor.world.get(actor.path + "/history" + query).description
+            missing.removeAll { history.contains($0.key) }
+        }
+        guard let effect = missing.first else { return }
+        throw Violation(
+            "every effect that began is in the history",
+            "\(effect.work) is \(effect.outcome) under \(effect.key), and the history is \(history)")
+    }
+
+    mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
+        let effectCount = actor.world.effectsBeforeLine.count
+        switch event {
+        case .cancelled(let rollback):
+            cancellation = (rollback, actor.list(Self.name).count)
+            return
+        case .parentRepeated: return resets.append(effectCount)
+        case .destroyed: interrupted = []
+        case .rewound, .restarted: interrupted = actor.effectsInFlight
+        }
+        (firstEffect, cancellation) = (effectCount, nil)
+        resets.append(effectCount)
+    }
+
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        firstEffect = actor.world.effectsBeforeLine.count
+        // Undoing a reset brings older keys back.
+        if resets != backup.resets { resets.append(firstEffect) }
+        (interrupted, cancellation) = ([], backup.cancellation)
+    }
+}
+
+extension MockServices.Effect {
+    fileprivate var needsCompensation: Bool {
+        compensation == .always || (compensation == .ifCompleted && outcome == .completed)
+    }
+}

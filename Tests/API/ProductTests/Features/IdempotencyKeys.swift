@@ -1,0 +1,69 @@
+import Apus
+
+/// Repeated and reused idempotency keys. A retry has no second effect; another request under a known key gets
+/// 422 and has no effect.
+struct IdempotencyKeys: Feature {
+    enum Route: String, Codable, CaseIterable { case action, asyncAction, queue }
+
+    enum Operation: Codable {
+        /// `key` is an index into `keys`.
+        case request(key: Int, route: Route, value: Int)
+    }
+
+    /// The last two keys are equal as Swift strings but have different bytes.
+    private static let keys = ["order-7", "caf\u{E9}", "cafe\u{301}"]
+
+    /// The first request under each key.
+    private var known: [Int: String] = [:]
+    private var expected: [Int] = []
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let route: Route = dice.oneIn(2) ? .action : dice.pick(Route.allCases)
+        return .request(key: dice.number(0...2), route: route, value: dice.oneIn(4) ? 2 : 1)
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        guard case .request(let key, let route, let value) = operation, actor.acceptsActions,
+            route != .queue || !actor.hasEnded
+        else { return }
+        let call = try Call(Self.self, operation).json
+        let (path, body) =
+            switch route {
+            case .action: ("actions/perform", call)
+            case .asyncAction: ("actions/performAsync", call)
+            case .queue: ("queues/texts", #"{"body":"\#(value)"}"#)
+            }
+        let response = try await actor.post(path, body, idempotencyKey: Self.keys[key])
+        guard let first = known[key] else {
+            try verify(response.isSuccess, "a request under a new key is performed", "\(response)")
+            known[key] = path + body
+            if route != .queue { expected.append(10 * key + value) }
+            return
+        }
+        if first == path + body {
+            try verify(response.isSuccess, "a retry gets the recorded response", "\(response)")
+        } else {
+            try verify(response.status == 422, "another request under a known key gets 422", "\(response)")
+        }
+    }
+
+    func check(_ actor: TestActor) async throws {
+        try verify(
+            actor.list(Self.name) == expected, "each idempotency key has one effect",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+    }
+
+    /// Keys outlast the actor.
+    mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
+        if event == .destroyed { expected = [] }
+    }
+
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        expected = backup.expected
+        if scope == .deployment { known = backup.known }
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        if case .request(let key, _, let value) = operation { turn.append(10 * key + value, to: name) }
+    }
+}

@@ -1,0 +1,72 @@
+import OperatorCommands
+
+/// The management commands, in any state of the actor.
+struct Management: Feature {
+    enum Operation: Codable {
+        case pause, resume, recover, restart, park, release, destroy
+        case cancel(rollback: Bool)
+        /// Rewinds to the entry that is this far from the end of the history, after a preview.
+        case rewind(entriesBack: Int)
+    }
+
+    static var closing: [Operation] { [.release, .resume] }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let rewind = Operation.rewind(entriesBack: dice.number(0...3))
+        return dice.pick([
+            .pause, .resume, .resume, .recover, .restart, .park, .release, .release, .destroy,
+            .cancel(rollback: true), .cancel(rollback: false), rewind, rewind,
+        ])
+    }
+
+    func perform(_ operation: Operation, on actor: TestActor) async throws {
+        // Only its parent may replace the child's execution; otherwise the parent's result is arbitrary.
+        let isChild = actor.key == ActorKeys.child
+        switch operation {
+        case .pause: try await change(actor, by: "pause", to: "paused")
+        case .resume: try await actor.command("resume")
+        case .recover: try await actor.command("recover")
+        case .park:
+            if try await actor.command("park").changed { actor.isParked = true }
+        case .release:
+            let response = try await actor.command("release")
+            try verify(response.changed == actor.isParked, "release resumes a parked actor", "\(response)")
+            actor.isParked = false
+        case .restart where !isChild: try await actor.command("restart", event: .restarted)
+        case .destroy where !isChild: try await actor.destroy()
+        case .cancel(let rollback) where !isChild:
+            try await actor.command(
+                "cancel", #"{"rollback":\#(rollback)}"#, event: .cancelled(rollback: rollback))
+        case .rewind(let entriesBack) where !isChild: try await rewind(actor, entriesBack)
+        case .restart, .destroy, .cancel, .rewind: break
+        }
+    }
+
+    private func change(_ actor: TestActor, by command: String, to status: String) async throws {
+        guard try await actor.command(command).changed, !actor.isParked else { return }
+        let run = try await actor.world.get(actor.path).body["run"]
+        try verify(run?["status"]?.string == status, "\(command) changes the status", "\(run ?? .null)")
+    }
+
+    private func rewind(_ actor: TestActor, _ entriesBack: Int) async throws {
+        let entries = try await actor.world.get(actor.path + "/history").body["entries"]?.array ?? []
+        // Whether an unfinished operation is already recorded depends on hibernation.
+        let paths = entries.filter { $0["status"]?.string == "completed" }.compactMap { $0["path"] }
+        guard let path = paths.suffix(entriesBack + 1).first else { return }
+        let preview = try await actor.command("rewind", #"{"step":\#(path),"preview":true}"#)
+        for effect in actor.effectsInFlight where preview.isSuccess {
+            try verify(
+                preview.description.contains(effect.step), "a preview lists the steps in flight",
+                "\(effect.work) is missing from \(preview)")
+        }
+        try await actor.command("rewind", #"{"step":\#(path)}"#, event: .rewound)
+    }
+
+    func check(_ actor: TestActor) async throws {
+        try verify(
+            (actor.status == "parked") == actor.isParked, "only an operator parks an actor", actor.runSummary)
+        try verify(
+            actor.status != "stalled" && actor.status != "quarantined",
+            "a run whose code fits its history is not blocked", actor.runSummary)
+    }
+}

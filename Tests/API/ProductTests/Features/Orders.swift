@@ -1,0 +1,96 @@
+import Apus
+
+/// A workflow with compensation and a race. `Effects` checks its calls to services.
+struct Orders: Feature {
+    enum Payment: String, Codable, CaseIterable {
+        case plain
+        /// The payment returns a value, and is compensated even if it has none.
+        case withResult
+        /// The payment races with a signal.
+        case racing
+        /// The payment returns a value that JSON cannot represent.
+        case unstorable
+    }
+
+    enum Operation: Codable {
+        case place(Int, payment: Payment)
+        /// Ends a race, or decides whether the order completes or fails.
+        case signal(approved: Bool)
+    }
+
+    static var targets: [String] { [ActorKeys.order] }
+
+    static func opening(_ dice: inout Dice) -> [Operation] { [newOrder(&dice)] }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        dice.oneIn(2) ? newOrder(&dice) : .signal(approved: dice.oneIn(2))
+    }
+
+    private static func newOrder(_ dice: inout Dice) -> Operation {
+        .place(dice.id(), payment: dice.pick([.plain, .withResult, .racing, .racing, .unstorable]))
+    }
+
+    func perform(_ operation: Operation, on actor: TestActor) async throws {
+        switch operation {
+        case .place:
+            guard actor.exists else { return try await actor.create(Self.self, operation) }
+            let input = try Call(Self.self, operation).json
+            try await actor.command("restart", #"{"input":\#(input)}"#, event: .restarted)
+        case .signal(let approved): try await actor.enqueue("signals", "\(approved)")
+        }
+    }
+
+    static func run(
+        _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int {
+        guard case .place(let id, let payment) = operation else { return 0 }
+        try await workflow.step("reserve", timeout: nil) {
+            try await services.call("reserve", id, compensation: .ifCompleted)
+        } rollback: {
+            try await services.compensate("reserve", id)
+        }
+        switch payment {
+        case .plain: try await charge(id, &workflow, services)
+        case .withResult:
+            let _: Int = try await workflow.step("charge", timeout: nil, rollbackOnFailure: true) {
+                () async throws -> Int in
+                try await services.call("charge", id, compensation: .always)
+                return id
+            } rollback: { (_: Int?) in
+                try await services.compensate("charge", id)
+            }
+        case .racing:
+            let pay = Branch<Subject, Bool>("pay") { branch in
+                try await charge(id, &branch, services)
+                return true
+            }
+            let abort = Branch<Subject, Bool>("abort") { branch in
+                // Lets the payment win unless its service hangs.
+                try await branch.sleep("head-start", for: .milliseconds(1))
+                return try await branch.next("wait", from: \.signals).body
+            }
+            _ = try await workflow.race("race", pay, abort)
+        case .unstorable:
+            let _: Double = try await workflow.step("charge", timeout: nil) { () async throws -> Double in
+                try await services.call("charge", id, compensation: .ifCompleted)
+                return .nan
+            } rollback: { (_: Double) in
+                try await services.compensate("charge", id)
+            }
+        }
+        guard try await workflow.next("approval", from: \.signals).body else {
+            throw ActorError("declined", "the order was not approved")
+        }
+        return id
+    }
+
+    private static func charge(
+        _ id: Int, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws {
+        try await workflow.step("charge", timeout: nil, rollbackOnFailure: true) {
+            try await services.call("charge", id, compensation: .always)
+        } rollback: {
+            try await services.compensate("charge", id)
+        }
+    }
+}

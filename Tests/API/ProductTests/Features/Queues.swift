@@ -1,0 +1,125 @@
+import Apus
+
+/// Messages to a worker, from clients and from other actors. The worker calls a service for each message.
+struct Queues: Feature {
+    enum Operation: Codable {
+        case send(Int)
+        case sendWithPriority(Int)
+        case sendDelayed(Int, seconds: Int)
+        case sendFromActor(Int, to: String)
+        /// A job that sleeps before it calls the service.
+        case sendSleeping(Int, seconds: Int)
+    }
+
+    /// The virtual time by which an unblocked worker must have processed each acknowledged message.
+    private var required: [Int: UInt64] = [:]
+    /// The messages that may be processed again, because an operator rewound or restarted the run.
+    private var repeatable: Set<Int> = []
+    private var sent: Set<Int> = []
+    private var mayHaveEnded = false
+
+    static var targets: [String] { ActorKeys.workers }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let (id, seconds) = (dice.id(), dice.number(1...100))
+        return dice.pick([
+            .send(id), .send(id), .send(id), .sendWithPriority(id), .sendDelayed(id, seconds: seconds),
+            .sendFromActor(id, to: ""), .sendSleeping(id, seconds: seconds),
+        ])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        var (options, due) = ("", actor.deployment.now)
+        switch operation {
+        case .send, .sendSleeping: break
+        case .sendWithPriority: options = #","priority":5"#
+        case .sendDelayed(_, let seconds):
+            options = #","delayMs":\#(seconds * 1_000)"#
+            due += UInt64(seconds) * 1_000_000
+        case .sendFromActor(let id, _):
+            guard !actor.hasEnded, !actor.isParked else { return }
+            let call = try Call(Self.self, .sendFromActor(id, to: actor.key))
+            let response = try await actor.world.actor("sender").post("actions/perform", call.json)
+            try verify(response.isSuccess, "an actor can send a message", "\(response)")
+            sent.insert(id)
+            required[id] = due
+            return
+        }
+        guard try await actor.enqueue("jobs", Call(Self.self, operation).json, options: options) else {
+            return
+        }
+        sent.insert(operation.id)
+        // A parked actor hides whether its run has ended.
+        if !actor.isParked || !mayHaveEnded { required[operation.id] = due }
+    }
+
+    func check(_ actor: TestActor) async throws {
+        let processed = actor.list(Self.name)
+        let doubled = processed.filter { id in !repeatable.contains(id) && processed.count { $0 == id } > 1 }
+        try verify(doubled.isEmpty, "a message is processed once", "\(actor.key) has \(processed)")
+        try verify(
+            sent.isSuperset(of: processed), "only acknowledged messages are processed",
+            "\(actor.key) has \(processed), expected a subset of \(sent.sorted())")
+        guard Self.targets.contains(actor.key) else { return }
+        try verify(actor.status != "failed", "a run fails only if its code throws", actor.runSummary)
+        guard actor.isWaitingForJob else { return }
+        let missing = required.filter { $0.value <= actor.deployment.now && !processed.contains($0.key) }
+        try verify(
+            missing.isEmpty, "an acknowledged message is processed",
+            "\(actor.key) is idle and lacks \(missing.keys.sorted())")
+    }
+
+    mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
+        switch event {
+        case .destroyed: self = Self()
+        case .parentRepeated: break
+        case .rewound: repeatable = sent
+        case .restarted: (required, repeatable, mayHaveEnded) = ([:], sent, false)
+        case .cancelled: (required, mayHaveEnded) = ([:], true)
+        }
+    }
+
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        guard scope == .actor else {
+            self = backup
+            return
+        }
+        // The restore reverts the messages that were processed since the backup, and keeps all others.
+        let processed = actor.list(Self.name)
+        let unprocessed = required.filter { !processed.contains($0.key) && !backup.sent.contains($0.key) }
+        required = backup.required.merging(backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
+        mayHaveEnded = backup.mayHaveEnded
+        repeatable.formUnion(backup.repeatable)
+        sent.formUnion(backup.sent)
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        guard case .sendFromActor(let id, let key) = operation else { return }
+        turn.send(try Call(Self.self, .send(id)), to: \.jobs, of: \Program.subject, key: key)
+    }
+
+    static func run(
+        _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int {
+        if case .sendSleeping(_, let seconds) = operation {
+            try await workflow.sleep("nap", for: .seconds(seconds))
+        }
+        let id = operation.id
+        try await workflow.step("deliver", timeout: nil) {
+            try await services.call("deliver", id)
+        } commit: { (turn: inout Turn<Subject>) in
+            turn.append(id, to: name)
+        }
+        return id
+    }
+}
+
+extension Queues.Operation {
+    fileprivate var id: Int {
+        switch self {
+        case .send(let id), .sendWithPriority(let id), .sendDelayed(let id, _), .sendFromActor(let id, _),
+            .sendSleeping(let id, _):
+            id
+        }
+    }
+}

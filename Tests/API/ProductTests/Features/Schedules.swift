@@ -1,0 +1,104 @@
+import Apus
+import OperatorCommands
+import TimeAndChance
+
+/// Scheduled actions. Each due time fires once and in order, also after downtime or parking.
+struct Schedules: Feature {
+    enum Operation: Codable {
+        case once(name: String, afterSeconds: Int)
+        case every(name: String, seconds: Int)
+        /// Makes `onWake` declare a cron schedule whose input changes with each firing.
+        case declareAtWake
+        case cancel(name: String)
+        case cancelAsOperator(name: String)
+        /// The scheduled action itself.
+        case fire(count: Int)
+    }
+
+    private struct Pending {
+        var due: UInt64
+        var interval: UInt64?
+    }
+
+    private static let second: UInt64 = 1_000_000
+    private static let cronName = "cron"
+    private var pending: [String: Pending] = [:]
+    /// The due times that have fired, in microseconds.
+    private var fired: [Int] = []
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let (name, seconds) = (dice.pick(["x", "y", "z"]), dice.number(1...200))
+        return dice.pick([
+            .once(name: name, afterSeconds: seconds), .once(name: name, afterSeconds: seconds),
+            .every(name: name, seconds: 90 + seconds), .declareAtWake, .cancel(name: name),
+            .cancelAsOperator(name: name), .cancelAsOperator(name: name),
+        ])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let now = actor.deployment.now
+        if case .cancelAsOperator(let name) = operation {
+            let response = try await actor.command("unschedule", #"{"schedule":"\#(name)"}"#)
+            try verify(
+                response.changed == (pending[name] != nil) || actor.isParked,
+                "unschedule cancels an existing schedule", "\(response)")
+            if response.changed { pending[name] = nil }
+            return
+        }
+        // An action that changes a repeating schedule of the same name can keep its next due time.
+        if case .every(let name, _) = operation, pending[name]?.interval != nil { return }
+        guard try await actor.call(Self.self, operation) else { return }
+        switch operation {
+        case .once(let name, let seconds): pending[name] = Pending(due: now + UInt64(seconds) * Self.second)
+        case .every(let name, let seconds):
+            let interval = UInt64(seconds) * Self.second
+            pending[name] = Pending(due: now + interval, interval: interval)
+        case .declareAtWake:
+            let interval = 120 * Self.second
+            pending[Self.cronName] = Pending(due: (now / interval + 1) * interval, interval: interval)
+        case .cancel(let name): pending[name] = nil
+        case .cancelAsOperator, .fire: break
+        }
+    }
+
+    mutating func check(_ actor: TestActor) async throws {
+        while !actor.isParked, let (name, next) = pending.min(by: { $0.value.due < $1.value.due }),
+            next.due <= actor.deployment.now
+        {
+            fired.append(Int(next.due))
+            pending[name] = next.interval.map { Pending(due: next.due + $0, interval: $0) }
+        }
+        let found = actor.list(Self.name)
+        let detail = "\(actor.key) fired at \(found), expected \(fired)"
+        try verify(found.sorted() == fired, "each due time of a schedule fires once", detail)
+        try verify(found == fired, "schedules fire in the order of their due times", detail)
+        let listed = actor.description?["schedules"]?.array?.compactMap { $0["name"]?.string } ?? []
+        try verify(
+            listed.sorted() == pending.keys.sorted(), "acknowledged schedules are listed",
+            "\(actor.key) lists \(listed), expected \(pending.keys.sorted())")
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        let fire = try Call(Self.self, .fire(count: 0))
+        switch operation {
+        case .once(let name, let seconds):
+            _ = turn.schedule(after: .seconds(seconds), named: name, missed: .all) { $0.perform(fire) }
+        case .every(let name, let seconds):
+            _ = turn.schedule(every: .seconds(seconds), named: name, missed: .all) { $0.perform(fire) }
+        case .declareAtWake:
+            turn.state.lists[cronName] = []
+            try wake(&turn)
+        case .cancel(let name): turn.cancelSchedule(name)
+        case .fire:
+            let due = Int(turn.scheduledAt?.rawValue ?? 0)
+            turn.append(due, to: name)
+        case .cancelAsOperator: break
+        }
+    }
+
+    static func wake(_ turn: inout Turn<Subject>) throws {
+        guard turn.state.lists[cronName] != nil else { return }
+        let fire = try Call(Self.self, .fire(count: turn.state.lists[name]?.count ?? 0))
+        _ = turn.schedule(cron: "*/2 * * * *", named: cronName, missed: .all) { $0.perform(fire) }
+    }
+}

@@ -1,0 +1,162 @@
+import ActorHost
+import Apus
+import ClientGateway
+import ClientProtocol
+import ClusterMembership
+import Foundation
+import Logging
+import MeshProtocol
+import MeshTransport
+import NodeAssembly
+import Synchronization
+import TestAids
+
+/// A single node or a cluster, in this process. The nodes use real storage, HTTP, replication and consensus.
+/// Only the actors' clock is virtual.
+final class Deployment {
+    static let operatorToken = String(repeating: "0123456789abcdef", count: 4)
+    private static let clusterPartitions = 4
+
+    private enum Process {
+        case single(Node)
+        case member(MemberNode)
+    }
+
+    private struct Slot {
+        var directory: String
+        let port: Int
+        let meshPort: Int
+        var running: (process: Process, services: ServiceClient)?
+    }
+
+    private final class FailureLog: Sendable { let first = Mutex<String?>(nil) }
+
+    let clock = ManualClock()
+    let services = MockServices()
+    /// The release of the program that nodes run from their next start.
+    var release = 1
+    private let folder: String
+    private let idleTimeout: Duration
+    private let failures = FailureLog()
+    private var slots: [Slot] = []
+
+    /// - Parameter idleTimeout: the virtual time after which idle actors hibernate.
+    init(nodes: Int, idleTimeout: Duration) throws {
+        self.idleTimeout = idleTimeout
+        // Files in memory make fsync cheap. The test does not simulate power failures.
+        let isInMemory = FileManager.default.isWritableFile(atPath: "/dev/shm") && Self.hasRoomInMemory
+        folder = (isInMemory ? "/dev/shm/" : NSTemporaryDirectory()) + "apus-product-\(UUID())"
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        slots = try (0..<nodes).map { _ in
+            Slot(directory: newPath(), port: try FreePorts.take(), meshPort: try FreePorts.take())
+        }
+    }
+
+    private static var hasRoomInMemory: Bool {
+        let attributes = try? FileManager.default.attributesOfFileSystem(forPath: "/dev/shm")
+        return (attributes?[.systemFreeSize] as? NSNumber)?.int64Value ?? 0 > 2 << 30
+    }
+
+    var nodes: [Int] { Array(slots.indices) }
+    var isCluster: Bool { slots.count > 1 }
+    var partitionCount: Int { isCluster ? Self.clusterPartitions : 256 }
+    /// The client ports of the running nodes.
+    var ports: [Int] { slots.filter { $0.running != nil }.map(\.port) }
+    /// The first fatal error that a node has reported.
+    var failure: String? { failures.first.withLock { $0 } }
+
+    var hosts: [ActorHost] {
+        slots.compactMap { slot in
+            switch slot.running?.process {
+            case .single(let node): node.host
+            case .member(let node): node.host
+            case nil: nil
+            }
+        }
+    }
+
+    /// Returns an unused path that is deleted with the deployment.
+    func newPath() -> String { "\(folder)/\(UUID())" }
+
+    /// Starts all nodes on new data directories, and bootstraps the cluster if there are several.
+    /// - Parameter restored: a directory from `apus backup restore`, for the first node.
+    func bootstrap(from restored: String? = nil) async throws {
+        struct Created: Decodable { var token: String }
+        await crash(nodes)
+        for node in nodes { slots[node].directory = (node == 0 ? restored : nil) ?? newPath() }
+        try await start(nodes)
+        guard case .member(let founder) = slots[0].running?.process else { return }
+        let options = #"{"partitions":\#(Self.clusterPartitions),"replicationFactor":3}"#
+        _ = try await founder.administrator.perform(.initialize, Payload(options))
+        for slot in slots.dropFirst() {
+            guard case .member(let node) = slot.running?.process else { continue }
+            let created = try await founder.administrator.perform(.createToken, Payload("{}"))
+            let token = try JSONDecoder().decode(Created.self, from: Data(created.bytes)).token
+            _ = try await node.administrator.join("127.0.0.1:\(founder.port)", with: JoinToken(text: token))
+        }
+        try await awaitReplicas()
+    }
+
+    /// Starts those of the nodes that are not running.
+    func start(_ nodes: [Int]) async throws {
+        for node in nodes where slots[node].running == nil {
+            let client = services.connect()
+            do { slots[node].running = (try await launch(slots[node], client), client) } catch {
+                throw Violation("a node restarts", "\(error)")
+            }
+        }
+    }
+
+    private func launch(_ slot: Slot, _ client: ServiceClient) async throws -> Process {
+        let settings = HostSettings(shards: 2, idleOverride: idleTimeout, stopPatience: .zero)
+        var configuration = NodeConfiguration(
+            dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
+        configuration.clock = clock
+        try configuration.gateway.access.require(operatorToken: Self.operatorToken)
+        let program = Program(services: client, release: release)
+        let logger =
+            ProcessInfo.processInfo.environment["APUS_PRODUCT_LOG"] == nil
+            ? Logger(label: "node") { _ in SwiftLogNoOpLogHandler() } : Logger(label: "node \(slot.port)")
+        let report: @Sendable (String) -> Void = { [failures] text in
+            failures.first.withLock { $0 = $0 ?? text }
+        }
+        guard isCluster else {
+            return .single(
+                try await Node.start(program, configuration: configuration, logger: logger) {
+                    report("\($0)")
+                })
+        }
+        let mesh = MeshAddress(host: "127.0.0.1", port: UInt16(slot.meshPort))
+        return .member(
+            try await MemberNode.start(
+                program, configuration: configuration, cluster: ClusterConfiguration(mesh: mesh),
+                logger: logger, say: { _ in }, onFailure: { report("\($0)") }))
+    }
+
+    func crash(_ nodes: [Int]) async {
+        for node in nodes {
+            guard let running = slots[node].running.take() else { continue }
+            services.disconnect(running.services)
+            switch running.process {
+            case .single(let node): await node.abandon()
+            case .member(let node): await node.abandon()
+            }
+        }
+    }
+
+    /// Stops a node gracefully.
+    func stop(_ node: Int) async throws {
+        guard let running = slots[node].running.take() else { return }
+        defer { services.disconnect(running.services) }
+        switch running.process {
+        case .single(let node): try await node.stop()
+        case .member(let node): await node.stop()
+        }
+    }
+
+    /// Stops all nodes and deletes their files.
+    func remove() async {
+        await crash(nodes)
+        try? FileManager.default.removeItem(atPath: folder)
+    }
+}

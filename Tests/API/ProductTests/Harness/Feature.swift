@@ -1,0 +1,141 @@
+import Apus
+import TimeAndChance
+
+/// One product feature in the whole-product test: its operations, the actor code that they need, and a model
+/// of the expected results.
+///
+/// Each actor has its own value of each feature. The value is the model: the test copies it into backups and
+/// resets it when the actor is destroyed. To add a feature, add a file and list its type in `Features.all`.
+protocol Feature: Sendable {
+    /// One line of a script. It must be valid in any state, because shrinking deletes arbitrary lines.
+    associatedtype Operation: Codable & Sendable
+
+    init()
+
+    // MARK: Script generation
+
+    /// The keys of the actors that operations can target.
+    static var targets: [String] { get }
+    static var usage: FeatureUsage { get }
+    static func randomOperation(_ dice: inout Dice) -> Operation
+    /// Operations at the start of a script, for each target.
+    static func opening(_ dice: inout Dice) -> [Operation]
+    /// Operations at the end of a script, for each target. They unblock pending work and read results.
+    static var closing: [Operation] { get }
+
+    // MARK: Model
+
+    /// Sends an operation to the product, checks the response and updates the model.
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws
+    /// Compares the idle actor with the model after every line. It can run repeatedly and must not wake actors.
+    mutating func check(_ actor: TestActor) async throws
+    /// Updates the model after a management command that another feature issued.
+    mutating func handle(_ event: ActorEvent, _ actor: TestActor)
+    /// Updates the model after a restore. `actor.description` still shows the actor before the restore.
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor)
+
+    // MARK: Actor code
+
+    static var migrations: [SQL] { get }
+    /// Runs as an action for `TestActor.call`, or for a schedule.
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws
+    /// Runs in the actor's `onWake`.
+    static func wake(_ turn: inout Turn<Subject>) throws
+    /// Runs as the workflow of an actor whose input is the operation, or as one job in a worker's loop.
+    static func run(
+        _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int
+}
+
+extension Feature {
+    static var name: String { "\(Self.self)" }
+    static var targets: [String] { ActorKeys.all }
+    static var usage: FeatureUsage { .common }
+    static func opening(_ dice: inout Dice) -> [Operation] { [] }
+    static var closing: [Operation] { [] }
+
+    mutating func check(_ actor: TestActor) async throws {}
+    mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
+        if event == .destroyed { self = Self() }
+    }
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) { self = backup }
+
+    static var migrations: [SQL] { [] }
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {}
+    static func wake(_ turn: inout Turn<Subject>) throws {}
+    static func run(
+        _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int { 0 }
+}
+
+/// How often scripts use a feature.
+enum FeatureUsage {
+    /// In half of the scripts, with many operations.
+    case common
+    /// In few scripts, with one operation, because it takes seconds. Such scripts have no reference run.
+    case expensive
+}
+
+/// A management command that changed an actor.
+enum ActorEvent: Equatable {
+    case destroyed, rewound, restarted
+    case cancelled(rollback: Bool)
+    /// The actor's parent was rewound or restarted, and may restart the actor's run.
+    case parentRepeated
+}
+
+enum RestoreScope {
+    /// `apus actors restore`
+    case actor
+    /// `apus backup restore`
+    case deployment
+}
+
+/// The actors that scripts use. All are of the kind `Subject`, so any two features can meet in one actor.
+enum ActorKeys {
+    /// Actors whose run is an endless loop over the queue `jobs`. The first request creates them.
+    static let workers = ["a", "b"]
+    static let order = "order"
+    static let parent = "parent"
+    static let child = "child"
+    static let all = workers + [order, parent, child]
+    /// The target of operations that affect the whole deployment. No such actor exists.
+    static let deployment = "*"
+}
+
+/// The seeded source of all choices in a script.
+struct Dice {
+    private var random: SplitMix64
+    private var lastID = 0
+
+    init(seed: UInt64) { random = SplitMix64(seed: seed) }
+
+    /// Returns a number that is unique within the script.
+    mutating func id() -> Int {
+        lastID += 1
+        return lastID
+    }
+
+    mutating func number(_ range: ClosedRange<Int>) -> Int { .random(in: range, using: &random) }
+    mutating func oneIn(_ count: Int) -> Bool { number(1...count) == 1 }
+    mutating func pick<Item>(_ items: [Item]) -> Item { items[number(0...items.count - 1)] }
+}
+
+/// A broken invariant.
+struct Violation: Error, CustomStringConvertible {
+    /// The invariant, without values. Shrinking keeps a script only if it breaks the same invariant.
+    let invariant: String
+    let detail: String
+
+    init(_ invariant: String, _ detail: String) {
+        self.invariant = invariant
+        self.detail = String(detail.prefix(1_500))
+    }
+
+    var description: String { "\(invariant): \(detail)" }
+}
+
+/// Throws a `Violation` of the invariant unless the condition is true.
+func verify(_ condition: Bool, _ invariant: String, _ detail: @autoclosure () -> String) throws {
+    if !condition { throw Violation(invariant, detail()) }
+}

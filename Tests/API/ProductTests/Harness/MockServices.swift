@@ -1,0 +1,125 @@
+import Apus
+import Synchronization
+
+/// The external services that steps call. They log every call, and can hang or reject it.
+final class MockServices: Sendable {
+    enum Mode: String, Codable { case normal, hanging, rejecting }
+
+    /// When the step's code asks for compensation.
+    enum Compensation { case never, ifCompleted, always }
+
+    struct Effect {
+        enum Outcome { case inFlight, completed, rejected, cutOff, lostInCrash }
+
+        let actor: String
+        let step: String
+        /// Identifies the piece of work. Retries have the same value.
+        let work: String
+        let key: String
+        let compensation: Compensation
+        let process: Int
+        var outcome = Outcome.inFlight
+    }
+
+    private struct State {
+        var effects: [Effect] = []
+        var modes: [String: Mode] = [:]
+        /// Wakes the hanging calls, by index in `effects`.
+        var waiters: [Int: AsyncStream<Void>.Continuation] = [:]
+        var processes = 0
+        var crashed: Set<Int> = []
+    }
+
+    private let state = Mutex(State())
+
+    var effects: [Effect] { state.withLock { $0.effects } }
+
+    /// The number of calls that stay in flight until the script changes a mode.
+    var hangingCount: Int {
+        state.withLock { state in
+            state.waiters.keys.count {
+                state.effects[$0].outcome == .inFlight && state.modes[state.effects[$0].step] == .hanging
+            }
+        }
+    }
+
+    func mode(of step: String) -> Mode { state.withLock { $0.modes[step] ?? .normal } }
+
+    func set(_ mode: Mode, for step: String) {
+        let waiters = state.withLock { state in
+            state.modes[step] = mode
+            return Array(state.waiters.values)
+        }
+        for waiter in waiters { waiter.yield() }
+    }
+
+    /// Returns the client for one process of a node.
+    func connect() -> ServiceClient {
+        state.withLock { state in
+            state.processes += 1
+            return ServiceClient(services: self, process: state.processes)
+        }
+    }
+
+    /// Drops the calls of a process that has ended.
+    func disconnect(_ client: ServiceClient) {
+        state.withLock { state in
+            state.crashed.insert(client.process)
+            for (index, effect) in state.effects.enumerated()
+            where effect.process == client.process && effect.outcome == .inFlight {
+                state.effects[index].outcome = .lostInCrash
+                state.waiters[index] = nil
+            }
+        }
+    }
+
+    fileprivate func perform(_ effect: Effect) async throws {
+        let (changes, waiter) = AsyncStream<Void>.makeStream()
+        let index = state.withLock { state -> Int? in
+            guard !state.crashed.contains(effect.process) else { return nil }
+            state.effects.append(effect)
+            state.waiters[state.effects.count - 1] = waiter
+            return state.effects.count - 1
+        }
+        guard let index else { throw CancellationError() }
+        waiter.yield()
+        var outcome = Effect.Outcome.cutOff
+        for await _ in changes {
+            let mode = mode(of: effect.step)
+            if mode == .hanging { continue }
+            outcome = mode == .normal ? .completed : .rejected
+            break
+        }
+        state.withLock { [outcome] state in
+            if state.waiters.removeValue(forKey: index) != nil { state.effects[index].outcome = outcome }
+        }
+        if outcome == .cutOff { throw CancellationError() }
+        if outcome == .rejected { throw Unretryable("the service rejected \(effect.work)") }
+    }
+}
+
+/// The connection of one node process to the mock services.
+struct ServiceClient: Sendable {
+    static let compensationStep = "compensate"
+
+    let services: MockServices
+    fileprivate let process: Int
+
+    /// Performs the effect of the current step, under the step's idempotency key.
+    func call(_ step: String, _ id: Int, compensation: MockServices.Compensation = .never) async throws {
+        try await call(step, work: "\(step) \(id)", compensation)
+    }
+
+    /// Compensates the effect of `call` with the same arguments.
+    func compensate(_ step: String, _ id: Int) async throws {
+        try await call(Self.compensationStep, work: "\(Self.compensationStep) \(step) \(id)", .never)
+    }
+
+    private func call(_ step: String, work: String, _ compensation: MockServices.Compensation) async throws {
+        guard let attempt = StepAttempt.current else { throw Unretryable("\(step) is not inside a step") }
+        try await services.perform(
+            MockServices.Effect(
+                actor: String(attempt.actor.dropFirst("subject/".count)), step: step, work: work,
+                key: attempt.idempotencyKey, compensation: compensation, process: process))
+    }
+}

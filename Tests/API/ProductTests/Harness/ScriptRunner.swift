@@ -1,0 +1,156 @@
+import OperatorCommands
+
+/// A script and the invariant that its last line breaks.
+struct Finding: CustomStringConvertible {
+    var script: Script
+    let violation: Violation
+
+    var description: String { "Violated: \(violation)\n\(script)" }
+}
+
+/// Runs scripts and checks the invariants that apply to all features.
+///
+/// A script runs twice. The reference run uses one node whose actors stay in memory. The main run adds
+/// hibernation, crashes and the cluster, and must produce the same responses and states after every line.
+struct ScriptRunner {
+    /// The visible result of one line.
+    private struct Observation: Equatable {
+        var responses: [String]
+        var actors: [String: String]
+    }
+
+    private let script: Script
+    private let world: World
+    private let reference: [Observation]?
+    private var observations: [Observation] = []
+
+    /// - Returns: nil if the script breaks no invariant.
+    static func run(_ script: Script) async throws -> Finding? {
+        var reference: [Observation]?
+        if script.hasReferenceRun {
+            var runner = try ScriptRunner(script, isReference: true, reference: nil)
+            if let finding = await runner.run() { return finding }
+            reference = runner.observations
+        }
+        var runner = try ScriptRunner(script, isReference: false, reference: reference)
+        return await runner.run()
+    }
+
+    /// Deletes lines for as long as the script breaks the same invariant, or until the deadline.
+    static func shrink(_ finding: Finding, until deadline: ContinuousClock.Instant) async throws -> Finding {
+        var best = finding
+        func attempt(_ change: (inout Script) -> Void) async throws -> Bool {
+            var candidate = best.script
+            change(&candidate)
+            guard .now < deadline, let found = try await run(candidate),
+                found.violation.invariant == finding.violation.invariant
+            else { return false }
+            best = found
+            return true
+        }
+        if best.script.nodes > 1 { _ = try await attempt { $0.nodes = 1 } }
+        for name in Set(best.script.lines.map(\.call.feature)).sorted() {
+            _ = try await attempt { $0.lines.removeAll { $0.call.feature == name } }
+        }
+        for size in [4, 1, 1] {
+            var start = 0
+            while start < best.script.lines.count - 1 {
+                let range = start..<min(start + size, best.script.lines.count - 1)
+                if try await !attempt({ $0.lines.removeSubrange(range) }) { start += size }
+            }
+        }
+        return best
+    }
+
+    private init(_ script: Script, isReference: Bool, reference: [Observation]?) throws {
+        self.script = script
+        self.reference = reference
+        let deployment = try Deployment(
+            nodes: isReference ? 1 : script.nodes,
+            idleTimeout: isReference ? .seconds(86_400) : Hibernation.idleTimeout)
+        world = World(deployment, isReference: isReference)
+    }
+
+    private mutating func run() async -> Finding? {
+        var finding: Finding?
+        do {
+            try await world.deployment.bootstrap()
+            try await world.deployment.settle()
+            for line in script.lines {
+                world.beginLine()
+                try await perform(line.feature, line)
+                observations.append(try await check(after: line))
+            }
+        } catch {
+            var prefix = script
+            prefix.lines = Array(script.lines.prefix(observations.count + 1))
+            let violation = error as? Violation ?? Violation("no unexpected error occurs", "\(error)")
+            finding = Finding(script: prefix, violation: violation)
+        }
+        await world.deployment.remove()
+        return finding
+    }
+
+    private func perform<F: Feature>(_ type: F.Type, _ line: Script.Line) async throws {
+        guard let index = Features.all.firstIndex(where: { $0 == type }),
+            var feature = world.models[line.target]?.features[index] as? F
+        else { throw Violation("the feature is listed in Features.all", F.name) }
+        try await feature.perform(line.call.decoded(for: type), on: world.actor(line.target))
+        world.models[line.target]?.features[index] = feature
+    }
+
+    /// Checks several times before it reports a violation: a task can be between two threads, where `settle`
+    /// cannot see it.
+    private func check(after line: Script.Line) async throws -> Observation {
+        for pause in [10, 50, 200] {
+            try await world.deployment.settle()
+            if let observation = try? await observe(after: line) { return observation }
+            try await Task.sleep(for: .milliseconds(pause))
+        }
+        return try await observe(after: line)
+    }
+
+    private func observe(after line: Script.Line) async throws -> Observation {
+        try await world.refreshDescriptions(of: script.actors)
+        var observation = Observation(responses: world.outcomes, actors: [:])
+        for key in script.actors + [ActorKeys.deployment] {
+            var features = world.models[key]?.features ?? []
+            for index in features.indices { try await features[index].check(world.actor(key)) }
+            world.models[key]?.features = features
+            observation.actors[key] = world.descriptions[key].map(Self.summary)
+        }
+        let family = [ActorKeys.parent, ActorKeys.child]
+        let named = family.contains(line.target) ? family : [line.target]
+        for key in script.actors where !named.contains(key) && line.target != ActorKeys.deployment {
+            let (before, after) = (observations.last?.actors[key], observation.actors[key])
+            try verify(
+                before == after, "an operation changes only the actor that it names",
+                "\(key) was \(before ?? "absent") and is \(after ?? "absent")")
+        }
+        if let expected = reference?[observations.count] {
+            try verify(
+                observation == expected, "hibernation, restarts and failover do not change results",
+                Self.difference(observation, expected))
+        }
+        return observation
+    }
+
+    /// The parts of a description that must not depend on where and since when the actor is in memory.
+    private static func summary(_ actor: JSONValue) -> String {
+        var queues: [String] = []
+        if case .object(let counts) = actor["queues"] {
+            queues = counts.filter { $0.value.integer != 0 }.map { "\($0.key): \($0.value)" }.sorted()
+        }
+        let schedules = actor["schedules"]?.array?.map { "\($0["name"] ?? .null) \($0["next"] ?? .null)" }
+        return "run \(actor["run"]?["status"] ?? .null), output \(actor["run"]?["output"] ?? .null), "
+            + "state \(actor["state"] ?? .null), queues \(queues), schedules \(schedules ?? [])"
+    }
+
+    private static func difference(_ actual: Observation, _ expected: Observation) -> String {
+        guard let key = ActorKeys.all.first(where: { actual.actors[$0] != expected.actors[$0] }) else {
+            return "the responses are \(actual.responses), and \(expected.responses) in the reference run"
+        }
+        return "\(key) has \(actual.actors[key] ?? "nothing"); "
+            + "in the reference run it has \(expected.actors[key] ?? "nothing")"
+    }
+}

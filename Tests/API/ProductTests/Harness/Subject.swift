@@ -1,0 +1,110 @@
+import Apus
+import Foundation
+
+/// The program under test.
+struct Program: Registry {
+    let subject: Subject
+
+    init() { self.init(services: MockServices().connect(), release: 1) }
+    init(services: ServiceClient, release: Int) { subject = Subject(services: services, release: release) }
+}
+
+/// The only actor kind of the test. It dispatches actions, jobs and runs to the features' code.
+struct Subject: DurableActor {
+    typealias Input = Call
+
+    struct State: DurableState {
+        /// The values that each feature has appended, by list name.
+        var lists: [String: [Int]] = [:]
+        var padding = ""
+    }
+
+    struct Actions: Declarations {
+        let perform = Action<Call, NoOutput> { turn, call in try call.turn(&turn) }
+        let performAsync = AsyncAction<Call, NoOutput> { context, call in
+            try await context.turn { try call.turn(&$0) }
+        }
+    }
+
+    struct Queues: Declarations {
+        let jobs = Queue<Call>()
+        let signals = Queue<Bool>()
+        let texts = Queue<String>()
+        let questions = CompletableQueue<Int, String>()
+    }
+
+    struct Events: Declarations { let page = Event<String>(retained: 1_000) }
+
+    let services: ServiceClient
+    /// Release 2 adds an operation in the middle of the workers' loop.
+    let release: Int
+    let options = ActorOptions(retainedIterations: 200)
+    var migrations: [SQL] { Features.all.flatMap { $0.migrations } }
+
+    func onWake(_ turn: inout Turn<Self>) throws {
+        for feature in Features.all { try feature.wake(&turn) }
+    }
+
+    func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws {
+        turn.append(cancellation.isRolledBack ? 1 : 0, to: Effects.name)
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Int {
+        if let call = try workflow.input { return try await call.run(&workflow, services) }
+        try await workflow.loop("jobs") { (loop: inout Workflow<Self>) async throws -> Void in
+            let job = try await loop.next("take", from: \.jobs).body
+            if release > 1 { try await loop.turn("audit") { $0.append(release, to: "audit") } }
+            _ = try await job.run(&loop, services)
+        }
+    }
+}
+
+extension Turn where Definition == Subject {
+    mutating func append(_ value: Int, to list: String) { state.lists[list, default: []].append(value) }
+}
+
+/// An operation of any feature, as the input of an action, a message or a run.
+struct Call: Codable, Sendable {
+    var feature: String
+    /// The operation as JSON.
+    var operation: String
+    /// Makes the call larger without changing its meaning.
+    var padding: String?
+
+    init<F: Feature>(_ feature: F.Type, _ operation: F.Operation, padding: String? = nil) throws {
+        self.feature = feature.name
+        self.operation = try jsonText(operation)
+        self.padding = padding
+    }
+
+    var json: String { get throws { try jsonText(self) } }
+
+    func decoded<F: Feature>(for feature: F.Type) throws -> F.Operation {
+        try JSONDecoder().decode(F.Operation.self, from: Data(operation.utf8))
+    }
+
+    func turn(_ turn: inout Turn<Subject>) throws { try self.turn(Features.named(feature), &turn) }
+
+    func run(_ workflow: inout Workflow<Subject>, _ services: ServiceClient) async throws -> Int {
+        try await run(Features.named(feature), &workflow, services)
+    }
+
+    private func turn<F: Feature>(_ feature: F.Type, _ turn: inout Turn<Subject>) throws {
+        try F.turn(decoded(for: feature), &turn)
+    }
+
+    private func run<F: Feature>(
+        _ feature: F.Type, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int {
+        try await F.run(decoded(for: feature), &workflow, services)
+    }
+}
+
+func jsonText(_ value: some Encodable) throws -> String {
+    let encoder = JSONEncoder()
+    encoder.outputFormatting = .sortedKeys
+    return String(decoding: try encoder.encode(value), as: UTF8.self)
+}
+
+/// Returns a string of that many bytes.
+func filler(_ bytes: Int) -> String { String(repeating: "a", count: bytes) }

@@ -1,0 +1,133 @@
+import NIOHTTP1
+import OperatorCommands
+
+/// A feature's handle to one actor.
+struct TestActor {
+    let key: String
+    let world: World
+
+    var path: String { "/actors/subject/\(key)" }
+    var deployment: Deployment { world.deployment }
+
+    // MARK: Observed state
+
+    /// The actor's description at the last check; nil if the actor did not exist.
+    var description: JSONValue? { world.descriptions[key] }
+    var exists: Bool { description != nil }
+    var status: String? { description?["run"]?["status"]?.string }
+    var hasEnded: Bool { ["completed", "failed", "cancelled"].contains(status) }
+    /// Whether a worker has nothing to do but wait for its next message.
+    var isWaitingForJob: Bool {
+        status == "waiting" && description?["run"]?["waitingFor"]?.string?.contains("\"jobs\"") == true
+    }
+    var runSummary: String { "\(key): \(description?["run"]?.description ?? "absent")" }
+
+    /// The values that the actor's code has appended to a list.
+    func list(_ name: String) -> [Int] {
+        description?["state"]?["lists"]?[name]?.array?.compactMap(\.integer) ?? []
+    }
+
+    /// The actor's calls to the mock services, with their indexes in the log of all calls.
+    var effects: [(offset: Int, element: MockServices.Effect)] {
+        deployment.services.effects.enumerated().filter { $0.element.actor == key }
+    }
+
+    /// The calls that were in flight when the current line of the script began.
+    var effectsInFlight: [MockServices.Effect] {
+        world.effectsBeforeLine.filter { $0.actor == key && $0.outcome == .inFlight }
+    }
+
+    // MARK: Model
+
+    var isParked: Bool {
+        get { world.models[key]?.isParked ?? false }
+        nonmutating set { world.models[key]?.isParked = newValue }
+    }
+
+    /// Whether an action can run. An action must not create an actor that needs an input.
+    var acceptsActions: Bool { !isParked && (exists || ActorKeys.workers.contains(key)) }
+
+    /// Restores the models of all features.
+    func restoreModel(from backup: ActorModel, _ scope: RestoreScope) {
+        func restored<F: Feature>(_ current: F, _ saved: any Feature) -> any Feature {
+            var feature = current
+            feature.restore(from: saved as? F ?? F(), scope, self)
+            return feature
+        }
+        var features = world.models[key]?.features ?? []
+        for index in features.indices {
+            let current: any Feature = features[index]
+            let result: any Feature = restored(current, backup.features[index])
+            features[index] = result
+        }
+        world.models[key]?.features = features
+        if scope == .deployment { isParked = backup.isParked }
+    }
+
+    private func announce(_ event: ActorEvent) {
+        var features = world.models[key]?.features ?? []
+        for index in features.indices { features[index].handle(event, self) }
+        world.models[key]?.features = features
+    }
+
+    // MARK: Requests
+
+    func post(_ route: String, _ body: String, idempotencyKey: String? = nil) async throws -> Response {
+        try await world.send(.POST, "\(path)/\(route)", body, idempotencyKey: idempotencyKey)
+    }
+
+    /// Runs `Feature.turn` as an action, and verifies the response.
+    /// - Returns: false if the actor cannot run actions now.
+    func call<F: Feature>(
+        _ feature: F.Type, _ operation: F.Operation, action: String = "perform", expecting status: Int = 200
+    ) async throws -> Bool {
+        guard acceptsActions || isParked else { return false }
+        let response = try await post("actions/\(action)", Call(feature, operation).json)
+        try verify(
+            isParked ? response.errorCode == "parked" : response.status == status,
+            "an action runs unless its actor is parked", "\(response)")
+        return !isParked
+    }
+
+    /// Creates the actor, with `Feature.run` as its workflow.
+    func create<F: Feature>(_ feature: F.Type, _ operation: F.Operation) async throws {
+        let response = try await world.send(.PUT, path, Call(feature, operation).json)
+        try verify(response.isSuccess || isParked, "an actor can be created", "\(response)")
+    }
+
+    /// Sends a message, unless that would create an actor that needs an input.
+    /// - Parameter options: further members of the request, each with a leading comma.
+    /// - Returns: whether the message was acknowledged.
+    @discardableResult
+    func enqueue(_ queue: String, _ body: String, options: String = "") async throws -> Bool {
+        guard exists || acceptsActions else { return false }
+        let response = try await post("queues/\(queue)", #"{"body":\#(body)\#(options)}"#)
+        let isExplained = isParked || (hasEnded && response.errorCode == "run_ended")
+        try verify(response.isSuccess || isExplained, "a queue accepts messages", "\(response)")
+        return response.isSuccess
+    }
+
+    /// Sends a management command.
+    /// - Parameter event: announced to the models of all features if the command changed something.
+    @discardableResult
+    func command(_ name: String, _ body: String = "{}", event: ActorEvent? = nil) async throws -> Response {
+        let response = try await post(name, body)
+        try verify(
+            response.status < 500 || response.errorCode == "parked", "a command succeeds or is rejected",
+            "\(response)")
+        guard response.changed, let event else { return response }
+        announce(event)
+        if key == ActorKeys.parent, event == .rewound || event == .restarted {
+            world.actor(ActorKeys.child).announce(.parentRepeated)
+        }
+        return response
+    }
+
+    func destroy() async throws {
+        let response = try await world.send(.DELETE, path)
+        try verify(response.isSuccess || !exists || isParked, "an actor can be destroyed", "\(response)")
+        guard response.isSuccess else { return }
+        isParked = false
+        announce(.destroyed)
+    }
+}

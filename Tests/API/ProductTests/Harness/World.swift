@@ -1,0 +1,134 @@
+import ArgumentParser
+import Foundation
+import HTTPCalls
+import NIOHTTP1
+import OperatorCommands
+
+/// An HTTP response.
+struct Response: CustomStringConvertible {
+    let status: Int
+    let body: JSONValue
+
+    var isSuccess: Bool { 200..<300 ~= status }
+    var errorCode: String? { body["error"]?["code"]?.string }
+    /// Whether a management command found something to do.
+    var changed: Bool { body["changed"]?.boolean == true }
+    var description: String { "\(status) \(body)" }
+}
+
+/// The expected state of one actor.
+struct ActorModel {
+    var isParked = false
+    /// One value for each of `Features.all`.
+    var features: [any Feature] = Features.all.map { $0.init() }
+}
+
+/// One execution of a script: the deployment, the client that calls it, and the model.
+final class World {
+    let deployment: Deployment
+    /// Whether this is the reference run: one node, no hibernation and no avoidable crashes.
+    let isReference: Bool
+    var models: [String: ActorModel] = [:]
+    /// The response to `GET /actors/subject/KEY` at the last check, for each actor that exists.
+    private(set) var descriptions: [String: JSONValue] = [:]
+    /// The calls to mock services before the current line of the script began.
+    private(set) var effectsBeforeLine: [MockServices.Effect] = []
+    /// The outcomes of the current line's requests, for the comparison with the reference run.
+    private(set) var outcomes: [String] = []
+    /// If set, all nodes crash this long after the next request is sent.
+    var crashDelay: Duration?
+    private var requestCount = 0
+
+    init(_ deployment: Deployment, isReference: Bool) {
+        self.deployment = deployment
+        self.isReference = isReference
+        for key in ActorKeys.all + [ActorKeys.deployment] { models[key] = ActorModel() }
+    }
+
+    func actor(_ key: String) -> TestActor { TestActor(key: key, world: self) }
+
+    func beginLine() {
+        effectsBeforeLine = deployment.services.effects
+        outcomes = []
+    }
+
+    /// Reads the descriptions of all actors, which does not wake them.
+    func refreshDescriptions(of keys: [String]) async throws {
+        for key in keys {
+            let response = try await get(actor(key).path)
+            try verify(response.isSuccess || response.status == 404, "an actor is readable", "\(response)")
+            descriptions[key] = response.isSuccess ? response.body : nil
+        }
+    }
+
+    func get(_ path: String, token: String = Deployment.operatorToken) async throws -> Response {
+        try await exchange(.GET, path, body: "", headers: [], token: token)
+    }
+
+    /// Sends a request as a well-behaved client does: with an idempotency key, and again after a node failure.
+    func send(
+        _ method: HTTPMethod, _ path: String, _ body: String = "", idempotencyKey: String? = nil,
+        token: String = Deployment.operatorToken
+    ) async throws -> Response {
+        let headers = [("Idempotency-Key", idempotencyKey ?? UUID().uuidString)]
+        if path.hasPrefix("/actors/"), let delay = crashDelay.take() {
+            let caller = nextCaller(token)
+            let attempt = Task {
+                try? await caller.send(method, path, headers: headers, body: Array(body.utf8))
+            }
+            try await Task.sleep(for: delay)
+            await deployment.crash(deployment.nodes)
+            _ = await attempt.value
+            try await deployment.start(deployment.nodes)
+            try await deployment.settle()
+        }
+        let response = try await exchange(method, path, body: body, headers: headers, token: token)
+        outcomes.append("\(response.status) \(response.errorCode ?? (response.changed ? "changed" : "ok"))")
+        return response
+    }
+
+    private func exchange(
+        _ method: HTTPMethod, _ path: String, body: String, headers: [(String, String)], token: String
+    ) async throws -> Response {
+        let deadline = ContinuousClock.now + Deployment.timeout
+        while true {
+            let reply: HTTPReply
+            do {
+                reply = try await nextCaller(token)
+                    .send(method, path, headers: headers, body: Array(body.utf8), timeout: Deployment.timeout)
+            } catch { throw Violation("every request gets a response", "\(method) \(path): \(error)") }
+            let response = Response(status: reply.status, body: try JSONValue(reply.body))
+            guard response.body["error"]?["group"]?.string == "node" else { return response }
+            try verify(.now < deadline, "the deployment is available", "\(method) \(path): \(response)")
+            try await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
+    /// Requests go to the running nodes in turn.
+    private func nextCaller(_ token: String) -> HTTPCaller {
+        requestCount += 1
+        let ports = deployment.ports
+        return HTTPCaller(host: "127.0.0.1", port: ports[requestCount % ports.count], token: token)
+    }
+
+    /// Runs the `apus` command in this process.
+    /// - Parameter port: the node to contact; nil for a command that only uses files.
+    func apus(_ arguments: [String], port: Int?) async throws {
+        let tokenFile = deployment.newPath()
+        try Deployment.operatorToken.write(toFile: tokenFile, atomically: false, encoding: .utf8)
+        let connection = port.map { ["--node", "127.0.0.1:\($0)", "--access-token-file", tokenFile] } ?? []
+        // Backup commands change the umask, which other tests in this process share.
+        let mask = umask(0o077)
+        defer { umask(mask) }
+        do {
+            var command = try OperatorCommand.parseAsRoot(arguments + connection)
+            if var command = command as? any AsyncParsableCommand {
+                try await command.run()
+            } else {
+                try command.run()
+            }
+        } catch {
+            throw Violation("apus \(arguments.prefix(2).joined(separator: " ")) succeeds", "\(error)")
+        }
+    }
+}
