@@ -111,8 +111,13 @@ final class Stage: Sendable {
     private static func spawn(
         _ path: String, _ arguments: [String], _ environment: [String: String], log: String
     ) throws -> pid_t {
+        #if canImport(Darwin)
+        var actions: posix_spawn_file_actions_t?
+        var attributes: posix_spawnattr_t?
+        #else
         var actions = posix_spawn_file_actions_t()
         var attributes = posix_spawnattr_t()
+        #endif
         posix_spawn_file_actions_init(&actions)
         posix_spawnattr_init(&attributes)
         defer {

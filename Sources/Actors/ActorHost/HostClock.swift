@@ -32,7 +32,13 @@ package struct SystemClock: HostClock {
     #endif
 
     /// Time in which the machine was awake, for how long something has run.
-    static var awake: UInt64 { micros(CLOCK_MONOTONIC) }
+    static var awake: UInt64 {
+        #if canImport(Darwin)
+        micros(CLOCK_UPTIME_RAW)
+        #else
+        micros(CLOCK_MONOTONIC)
+        #endif
+    }
 
     private static func micros(_ clock: clockid_t) -> UInt64 {
         var time = timespec()

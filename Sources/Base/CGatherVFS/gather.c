@@ -3,6 +3,13 @@
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
+#if defined(__APPLE__)
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <sys/param.h>
+#include <unistd.h>
+#endif
 
 /// SQLite's largest page, and so the longest write that the default VFS is made for.
 enum { bytes_max = 65536 };
@@ -14,6 +21,8 @@ typedef struct {
     char *bytes;
     int count;
     sqlite3_int64 offset;
+    /// SQLite keeps it valid until the file is closed. NULL for a temporary file.
+    const char *path;
 } gather_file;
 
 static gather_file *of(sqlite3_file *file) { return (gather_file *)file; }
@@ -53,9 +62,28 @@ static int file_truncate(sqlite3_file *file, sqlite3_int64 size) {
     return code != SQLITE_OK ? code : calls(file)->xTruncate(real(file), size);
 }
 
+#if defined(__APPLE__)
+/// The SQLite in macOS implements `PRAGMA fullfsync` with F_BARRIERFSYNC, which orders writes but leaves them
+/// in the drive's cache. F_FULLFSYNC flushes the whole drive, so it can be issued on the directory; closing a
+/// second descriptor of the file itself would release SQLite's locks.
+static int flush_drive(const char *path) {
+    char name[MAXPATHLEN];
+    if (path == NULL) return SQLITE_OK;
+    int directory = dirname_r(path, name) ? open(name, O_RDONLY | O_CLOEXEC) : -1;
+    if (directory < 0) return SQLITE_IOERR_FSYNC;
+    int is_done = fcntl(directory, F_FULLFSYNC) == 0 || errno == ENOTSUP || errno == ENOTTY;
+    close(directory);
+    return is_done ? SQLITE_OK : SQLITE_IOERR_FSYNC;
+}
+#endif
+
 static int file_sync(sqlite3_file *file, int flags) {
     int code = flush(file);
-    return code != SQLITE_OK ? code : calls(file)->xSync(real(file), flags);
+    if (code == SQLITE_OK) code = calls(file)->xSync(real(file), flags);
+#if defined(__APPLE__)
+    if (code == SQLITE_OK) code = flush_drive(of(file)->path);
+#endif
+    return code;
 }
 
 static int file_size(sqlite3_file *file, sqlite3_int64 *size) {
@@ -109,6 +137,7 @@ static int vfs_open(sqlite3_vfs *self, const char *path, sqlite3_file *file, int
     (void)self;
     sqlite3_vfs *vfs = below();
     *of(file) = (gather_file){.real = calloc(1, (size_t)vfs->szOsFile), .bytes = malloc(bytes_max)};
+    of(file)->path = path;
     int code = SQLITE_NOMEM;
     if (real(file) && of(file)->bytes) code = vfs->xOpen(vfs, path, real(file), flags, flags_out);
     if (code == SQLITE_OK) {

@@ -69,8 +69,14 @@ private struct FileStamp: Equatable {
     init?(_ path: String) {
         var facts = stat()
         guard stat(path, &facts) == 0 else { return nil }
+        #if canImport(Darwin)
+        let time = facts.st_mtimespec
+        #else
         let time = facts.st_mtim
-        numbers = [Int(facts.st_ino), Int(facts.st_size), Int(time.tv_sec), Int(time.tv_nsec)]
+        #endif
+        numbers = [
+            Int(truncatingIfNeeded: facts.st_ino), Int(facts.st_size), Int(time.tv_sec), Int(time.tv_nsec),
+        ]
     }
 }
 

@@ -46,20 +46,30 @@ package struct FileCalls: Sendable {
             write: { pwrite($0, $1, $2, off_t($3)) },
             sync: { descriptor, isWhole in
                 #if canImport(Darwin)
-                fsync(descriptor)
+                flush(descriptor)
                 #else
-                isWhole ? fsync(descriptor) : fdatasync(descriptor)
+                isWhole ? flush(descriptor) : fdatasync(descriptor)
                 #endif
             },
             syncDirectory: { path in
                 let descriptor = Foundation.open(path, O_RDONLY | O_CLOEXEC)
                 guard descriptor >= 0 else { return -1 }
                 defer { Foundation.close(descriptor) }
-                return fsync(descriptor)
+                return flush(descriptor)
             },
             makeDirectory: { mkdir($0, 0o755) },
             rename: { Foundation.rename($0, $1) },
             unlink: { Foundation.unlink($0) })
+    }
+
+    /// Like fsync(2), but also flushes the drive's cache on Apple platforms, where `fsync` does not.
+    private static func flush(_ descriptor: Int32) -> Int32 {
+        #if canImport(Darwin)
+        if fcntl(descriptor, F_FULLFSYNC) == 0 { return 0 }
+        // Some network file systems do not have the operation.
+        guard errno == ENOTSUP || errno == ENOTTY else { return -1 }
+        #endif
+        return fsync(descriptor)
     }
 
     /// What all stores of the process use; to be set before the first of them is opened.

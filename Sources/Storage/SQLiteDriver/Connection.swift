@@ -71,6 +71,10 @@ public final class Connection {
                 context?.assumingMemoryBound(to: Int32.self).pointee = pages
                 return SQLITE_OK
             }, pagesInLog)
+        #if canImport(Darwin)
+        // Without these, a sync leaves the data in the drive's cache.
+        try execute("PRAGMA fullfsync=ON; PRAGMA checkpoint_fullfsync=ON")
+        #endif
     }
 
     deinit {

@@ -5,8 +5,12 @@ import Synchronization
 
 #if canImport(Glibc)
 import Glibc
+
+private let streamType = Int32(SOCK_STREAM.rawValue)
 #elseif canImport(Darwin)
 import Darwin
+
+private let streamType = SOCK_STREAM
 #endif
 
 /// A blocking TCP socket, for peers that behave badly.
@@ -17,11 +21,11 @@ final class RawSocket: Sendable {
 
     /// Connects to a port of this machine.
     convenience init(port: UInt16) throws {
-        self.init(Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0))
+        self.init(socket(AF_INET, streamType, 0))
         var address = Self.loopback(port)
         let code = withUnsafePointer(to: &address) {
             $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                Glibc.connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+                connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
             }
         }
         if code != 0 { throw POSIXFailure(errno: errno) }
@@ -56,7 +60,7 @@ final class RawSocket: Sendable {
     /// What has come, at least one byte; empty at the end.
     func read() -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: 65_536) { buffer, count in
-            count = max(0, Glibc.read(descriptor, buffer.baseAddress, buffer.count))
+            count = max(0, recv(descriptor, buffer.baseAddress, buffer.count, 0))
         }
     }
 
@@ -90,7 +94,7 @@ final class CuttingProxy: Sendable {
 
     init(to target: UInt16) throws {
         self.target = target
-        listener = RawSocket(Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0))
+        listener = RawSocket(socket(AF_INET, streamType, 0))
         var address = RawSocket.loopback(0)
         var length = socklen_t(MemoryLayout<sockaddr_in>.size)
         let descriptor = listener.descriptor
@@ -145,14 +149,20 @@ func inThread(_ body: @escaping @Sendable () -> Void) {
         let body: @Sendable () -> Void
         init(_ body: @escaping @Sendable () -> Void) { self.body = body }
     }
+    #if canImport(Darwin)
+    var thread: pthread_t?
+    #else
     var thread = pthread_t()
+    #endif
     pthread_create(
         &thread, nil,
         { raw in
-            if let raw { Unmanaged<Work>.fromOpaque(raw).takeRetainedValue().body() }
+            if let raw = raw as UnsafeMutableRawPointer? {
+                Unmanaged<Work>.fromOpaque(raw).takeRetainedValue().body()
+            }
             return nil
         }, Unmanaged.passRetained(Work(body)).toOpaque())
-    pthread_detach(thread)
+    if let thread = thread as pthread_t? { pthread_detach(thread) }
 }
 
 /// The same, and what came out of it.

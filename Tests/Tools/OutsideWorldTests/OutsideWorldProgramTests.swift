@@ -35,7 +35,8 @@ struct OutsideWorldProgramTests {
 
     /// Starts the program that was built beside these tests.
     private func start(_ arguments: String...) throws -> (Process, FileHandle) {
-        let tests = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
+        let bundle = Bundle.allBundles.first { $0.bundlePath.hasSuffix(".xctest") }?.bundlePath
+        let tests = URL(fileURLWithPath: bundle ?? "/proc/self/exe").resolvingSymlinksInPath()
         let process = Process()
         process.executableURL = tests.deletingLastPathComponent().appendingPathComponent("outside-world")
         process.arguments = arguments

@@ -99,6 +99,10 @@ enum Thread {
             pthread_attr_destroy(attributes)
             attributes.deallocate()
         }
+        #if canImport(Darwin)
+        // The default is 512 KiB there, and 8 MiB on Linux.
+        pthread_attr_setstacksize(attributes, 8 << 20)
+        #endif
         if let stackBytes { pthread_attr_setstacksize(attributes, stackBytes) }
         let result = pthread_create(
             &thread, attributes,
@@ -116,6 +120,8 @@ enum Thread {
         precondition(result == 0, "cannot create a thread: error \(result)")
         #if os(Linux)
         pthread_detach(thread)
+        #else
+        if let thread { pthread_detach(thread) }
         #endif
     }
 

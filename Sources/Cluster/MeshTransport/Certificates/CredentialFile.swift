@@ -29,7 +29,7 @@ package enum CredentialFile {
                 guard count > 0 else { throw failure("writing", temporary) }
                 done += count
             }
-            guard fsync(descriptor) == 0 else { throw failure("syncing", temporary) }
+            guard flush(descriptor) == 0 else { throw failure("syncing", temporary) }
         } catch {
             unlink(temporary)
             throw error
@@ -46,13 +46,22 @@ package enum CredentialFile {
         #endif
     }
 
+    /// On Apple platforms, `fsync` leaves the data in the drive's cache.
+    private static func flush(_ descriptor: Int32) -> Int32 {
+        #if canImport(Darwin)
+        if fcntl(descriptor, F_FULLFSYNC) == 0 { return 0 }
+        guard errno == ENOTSUP || errno == ENOTTY else { return -1 }
+        #endif
+        return fsync(descriptor)
+    }
+
     private static func syncDirectory(of path: String) throws(CertificateError) {
         let directory =
             path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
         let descriptor = open(directory, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw failure("opening", directory) }
         defer { close(descriptor) }
-        guard fsync(descriptor) == 0 else { throw failure("syncing", directory) }
+        guard flush(descriptor) == 0 else { throw failure("syncing", directory) }
     }
 
     /// Keys and certificates are small: more is not one.

@@ -82,7 +82,11 @@ package final class LoopThread: @unchecked Sendable {
         check.pointee.data = me
         uv_prepare_start(prepare) { LoopThread.of($0)?.drain() }
         uv_check_start(check) { LoopThread.of($0)?.drain() }
+        #if os(Linux)
         var thread = uv_thread_t()
+        #else
+        var thread: uv_thread_t?
+        #endif
         let context = Unmanaged.passRetained(self)
         let started = uv_thread_create(
             &thread,
@@ -92,7 +96,7 @@ package final class LoopThread: @unchecked Sendable {
             }, context.toOpaque())
         // As above.
         precondition(started == 0, "cannot create a thread: \(UVError(started))")
-        pthread_detach(thread)
+        if let thread = thread as uv_thread_t? { pthread_detach(thread) }
     }
 
     private static func of(_ handle: UnsafeMutablePointer<uv_async_t>?) -> LoopThread? {
