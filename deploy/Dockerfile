@@ -18,18 +18,22 @@ COPY clients/javascript/src clients/javascript/src
 COPY Examples Examples
 RUN for product in announced apus apus-load apus-probe outside-world; do \
         swift build -c release --static-swift-stdlib --product "$product" || exit 1; \
-        install -D -s ".build/release/$product" "/out/$product" || exit 1; \
+        install -D ".build/release/$product" "/out/$product" || exit 1; \
     done
+# The node keeps its debug information, from which llvm-symbolizer reads the file and line of a trap.
+RUN cd /out && strip apus apus-load apus-probe outside-world && install "$(command -v llvm-symbolizer)" .
 COPY deploy/chaos/faults.c deploy/chaos/faults.c
 RUN cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o /out/libchaos.so deploy/chaos/faults.c
 
 FROM debian:bookworm-slim AS runtime
 COPY Scripts/install-missing /usr/local/sbin/install-missing
-RUN install-missing ca-certificates libcurl4 libsqlite3-0 libssl3 libuv1 && rm -rf /var/lib/apt/lists/* \
+RUN install-missing ca-certificates libcurl4 libsqlite3-0 libssl3 libuv1 tzdata \
+    && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 7420 apus \
     && useradd --system --uid 7420 --gid apus --home-dir /var/lib/apus --shell /usr/sbin/nologin apus \
     && install -d -o apus -g apus -m 0750 /var/lib/apus
 COPY --from=build /out/announced /out/apus /out/apus-load /out/apus-probe /out/outside-world /usr/local/bin/
+COPY --from=build /out/llvm-symbolizer /usr/local/bin/
 COPY deploy/cluster-init /usr/local/bin/cluster-init
 USER apus
 ENV APUS_DATA=/var/lib/apus APUS_LISTEN=0.0.0.0:7420

@@ -26,6 +26,12 @@ extension ApusNode {
         public var servesInspector = true
         /// How long `stop` waits for answers that are under way.
         public var stopTimeout: Duration = .seconds(10)
+        /// Whether a trap in an actor's code fails only that actor, instead of crashing the process.
+        ///
+        /// Trap handling installs process-wide handlers for SIGILL, SIGTRAP, SIGFPE, SIGABRT, SIGSEGV and SIGBUS,
+        /// and exits the process if a trap leaves threads deadlocked. Turn it off to leave those signals to your
+        /// own crash reporter. Handlers that another node of the process has installed stay in place.
+        public var handlesTraps = true
         public var logger = Logger(label: "apus")
 
         public init(
@@ -56,6 +62,8 @@ extension ApusNode {
             stopTimeout: configuration.stopTimeout)
         node.useProcessors()
         node.settings.idleOverride = configuration.idle
+        node.settings.handlesTraps = configuration.handlesTraps
+        node.settings.tunesAllocator = false
         node.gateway.access.isOpen = configuration.isOpen
         if let token = configuration.operatorToken { try node.gateway.access.require(operatorToken: token) }
         node.gateway.servesInspector = configuration.servesInspector

@@ -1,3 +1,4 @@
+import CGuests
 import Dispatch
 
 #if canImport(Glibc)
@@ -7,25 +8,32 @@ import Darwin
 #endif
 
 /// SIGTERM and SIGINT as values. The second signal ends the process at once, for whoever does not want to
-/// wait.
+/// wait. If the stop does not finish in time, for example because a thread is blocked, the process ends anyway.
 ///
 /// Sound to share: the sources are made once and only kept alive here.
 final class StopSignals: @unchecked Sendable {
     private let stream: AsyncStream<String>
     private let sources: [any DispatchSourceSignal]
 
+    /// Above the sum of the timeouts of a graceful stop, and below the 45 seconds that the deployment files allow.
+    private static let secondsMax: UInt32 = 40
+
     init() {
+        // A serial queue gets a thread even if user code blocks the shared ones.
+        let queue = DispatchQueue(label: "apus-signals")
         let (stream, continuation) = AsyncStream<String>.makeStream(bufferingPolicy: .bufferingNewest(2))
         self.stream = stream
         sources = [(SIGTERM, "SIGTERM"), (SIGINT, "SIGINT")].map { number, name in
             signal(number, SIG_IGN)
-            let source = DispatchSource.makeSignalSource(signal: number)
+            let source = DispatchSource.makeSignalSource(signal: number, queue: queue)
             // Sound: the handler is called on one queue, one at a time, and nobody else counts.
             nonisolated(unsafe) var count = 0
             source.setEventHandler {
                 count += 1
                 if count > 1 { _exit(130) }
                 continuation.yield(name)
+                apus_process_set_deadline(Self.secondsMax)
+                DispatchQueue(label: "apus-deadline").async { apus_process_await_deadline() }
             }
             source.resume()
             return source

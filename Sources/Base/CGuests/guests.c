@@ -1,5 +1,6 @@
 #define _GNU_SOURCE
 #include "CGuests.h"
+#include "internal.h"
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -9,7 +10,6 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -18,6 +18,7 @@
 #if defined(__linux__)
 #include <sys/syscall.h>
 #include <ucontext.h>
+#include <unwind.h>
 #endif
 
 static const int traps[] = {SIGILL, SIGTRAP, SIGFPE, SIGABRT, SIGSEGV, SIGBUS};
@@ -31,6 +32,7 @@ __thread struct apus_guest_thread *apus_guest_here;
 /// What glibc says before it aborts because its own memory is damaged. Swift's runtime aborts without it.
 static char **abort_message;
 
+#if defined(__linux__)
 /// Code of the C library and its loader: a thread that ends there may leave the allocator locked.
 struct code_range { uintptr_t low, high; };
 static struct code_range libraries[2];
@@ -42,7 +44,6 @@ static bool is_in_library(uintptr_t code) {
     return false;
 }
 
-#if defined(__linux__)
 static uintptr_t program_counter(const ucontext_t *context) {
 #if defined(__x86_64__)
     return (uintptr_t)context->uc_mcontext.gregs[REG_RIP];
@@ -63,17 +64,40 @@ static uintptr_t frame_pointer(const ucontext_t *context) {
 #endif
 }
 
+struct stack_position {
+    uintptr_t code, frame;
+    bool has_passed_handler;
+};
+
+static _Unwind_Reason_Code find_caller_of_library(struct _Unwind_Context *context, void *argument) {
+    struct stack_position *position = argument;
+    uintptr_t code = _Unwind_GetIP(context);
+    if (code == position->code) position->has_passed_handler = true;
+    if (!position->has_passed_handler || is_in_library(code)) return _URC_NO_REASON;
+    position->code = code - 1;
+#if defined(__x86_64__)
+    position->frame = _Unwind_GetGR(context, 6);
+#elif defined(__aarch64__)
+    position->frame = _Unwind_GetGR(context, 29);
+#endif
+    return _URC_END_OF_STACK;
+}
+
 /// Follows the frame pointers, which Swift keeps, as long as they lead up the thread's own stack.
-static void note_frames(struct apus_guest_thread *thread, const ucontext_t *context) {
+static void note_frames(struct apus_guest_thread *thread, int signal, const ucontext_t *context) {
+    struct stack_position position = {program_counter(context), frame_pointer(context), false};
+    // The C library keeps no frame pointers, so the way out of `abort` needs the unwind tables.
+    if (signal == SIGABRT) _Unwind_Backtrace(find_caller_of_library, &position);
     int count = 0;
-    thread->frames[count++] = (void *)program_counter(context);
-    uintptr_t frame = frame_pointer(context);
+    thread->frames[count++] = position.code;
+    uintptr_t frame = position.frame;
     while (count < (int)(sizeof(thread->frames) / sizeof(thread->frames[0]))) {
         if (frame < thread->stack_low || frame + 16 > thread->stack_high || frame % sizeof(void *)) break;
         uintptr_t next = ((uintptr_t *)frame)[0];
         // An asynchronous function marks its frame by the highest bits of the link.
         next &= ~((uintptr_t)0xF << 60);
-        thread->frames[count++] = (void *)((uintptr_t *)frame)[1];
+        // One byte before the return address lies in the call, and so in the line that makes it.
+        thread->frames[count++] = ((uintptr_t *)frame)[1] - 1;
         if (next <= frame) break;
         frame = next;
     }
@@ -85,6 +109,9 @@ static void note_frames(struct apus_guest_thread *thread, const ucontext_t *cont
 /// stopped the code, or its stack was used up.
 static bool may_go_on(const struct apus_guest_thread *thread, int signal, const siginfo_t *info,
                       const void *context) {
+#if !defined(__linux__)
+    (void)thread, (void)info, (void)context;
+#endif
     switch (signal) {
     case SIGILL:
     case SIGTRAP:
@@ -144,15 +171,17 @@ static void on_trap(int signal, siginfo_t *info, void *context) {
         }
 #endif
 #if defined(__linux__)
-        note_frames(thread, context);
+        note_frames(thread, signal, context);
 #endif
         if (!is_sound) {
             thread->is_fatal = true;
             // Whatever happens to the others now, the process does not stay.
-            alarm(fatal_seconds);
+            apus_process_set_deadline(fatal_seconds);
         }
+        apus_guest_note_trap(thread);
         thread->signal = signal;
         apus_guests_ring();
+        if (!is_sound) apus_process_await_deadline();
         for (;;) pause();
     }
     for (int index = 0; index < trap_count; index++) {
@@ -198,14 +227,25 @@ static void find_libraries(void) {
 static void find_libraries(void) {}
 #endif
 
-void apus_guests_install(void) {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-    pthread_mutex_lock(&lock);
+static pthread_mutex_t install_lock = PTHREAD_MUTEX_INITIALIZER;
+static bool is_allowed = true, is_installed;
+
+void apus_guests_allow_handlers(bool allows) {
+    pthread_mutex_lock(&install_lock);
+    is_allowed = allows;
+    pthread_mutex_unlock(&install_lock);
+}
+
+bool apus_guests_install(void) {
+    pthread_mutex_lock(&install_lock);
     if (bell[0] < 0 && pipe(bell) == 0) {
         for (int end = 0; end < 2; end++) {
             fcntl(bell[end], F_SETFL, O_NONBLOCK);
             fcntl(bell[end], F_SETFD, FD_CLOEXEC);
         }
+    }
+    if (bell[0] >= 0 && is_allowed && !is_installed) {
+        is_installed = true;
         abort_message = dlsym(RTLD_DEFAULT, "__abort_msg");
         find_libraries();
         for (int index = 0; index < trap_count; index++) {
@@ -217,7 +257,9 @@ void apus_guests_install(void) {
             sigaction(traps[index], &action, &earlier[index]);
         }
     }
-    pthread_mutex_unlock(&lock);
+    bool result = is_installed;
+    pthread_mutex_unlock(&install_lock);
+    return result;
 }
 
 struct apus_guest_thread *apus_guest_register(void) {
@@ -271,32 +313,6 @@ void apus_guest_retire(struct apus_guest_thread *thread) {
 
 void apus_guest_free(struct apus_guest_thread *thread) {
     free(thread);
-}
-
-/// Part of Swift's runtime; NULL in a program without it.
-extern char *swift_demangle(const char *name, size_t length, char *output, size_t *size, uint32_t flags)
-    __attribute__((weak));
-
-void apus_guest_describe(const struct apus_guest_thread *thread, char *text, size_t size) {
-    size_t used = 0;
-    if (size > 0) text[0] = 0;
-    for (int index = 0; index < thread->frame_count && used + 1 < size; index++) {
-        Dl_info place;
-        if (dladdr(thread->frames[index], &place) == 0) continue;
-        const char *file = place.dli_fname ? strrchr(place.dli_fname, '/') : NULL;
-        file = file ? file + 1 : "?";
-        char *plain = place.dli_sname && swift_demangle
-                          ? swift_demangle(place.dli_sname, strlen(place.dli_sname), NULL, NULL, 0)
-                          : NULL;
-        const char *name = plain ? plain : place.dli_sname;
-        size_t offset = (size_t)((char *)thread->frames[index] - (char *)place.dli_fbase);
-        const char *comma = used > 0 ? ", " : "";
-        int length = name ? snprintf(text + used, size - used, "%s%s", comma, name)
-                          : snprintf(text + used, size - used, "%s%s+0x%zx", comma, file, offset);
-        free(plain);
-        if (length < 0) break;
-        used += (size_t)length < size - used ? (size_t)length : size - used - 1;
-    }
 }
 
 void apus_guest_yield_processor(const struct apus_guest_thread *thread) {

@@ -46,6 +46,7 @@ public struct Bystander: DurableActor {
 public struct RogueRegistry: Registry {
     public let rogue: Rogue
     public let bystander: Bystander
+    public let hazard = Hazard()
 
     public init() { self.init(Rogue(mending: Rogue.Mending()), gate: "") }
     public init(_ rogue: Rogue, gate: String) {

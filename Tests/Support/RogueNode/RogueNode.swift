@@ -6,7 +6,8 @@ import Synchronization
 /// A node whose users' code has bugs, for `ProcessTests`.
 ///
 /// `ROGUE_MARKS` is a folder: with the file `mended` in it the node starts with mended code, and with `open`
-/// the steps of bystanders end. `ROGUE_TURN_MILLIS` says how long a turn may take.
+/// the steps of bystanders end. `ROGUE_TURN_MILLIS` says how long a turn may take. With `ROGUE_EMBEDDED`,
+/// the node is embedded and does not handle traps.
 @main
 struct RogueNode {
     static func main() async throws {
@@ -17,6 +18,12 @@ struct RogueNode {
         let limit = environment["ROGUE_TURN_MILLIS"].flatMap { Int($0) } ?? 300
         let rogue = Rogue(mending: mending, turnTimeout: .milliseconds(limit))
         Rogue.running.withLock { $0 = rogue }
-        try await ApusNode.run(RogueRegistry(rogue, gate: marks + "/open"))
+        let registry = RogueRegistry(rogue, gate: marks + "/open")
+        guard environment["ROGUE_EMBEDDED"] != nil else { return try await ApusNode.run(registry) }
+        var configuration = ApusNode.Configuration(data: marks + "/data", port: 0)
+        configuration.handlesTraps = false
+        let node = try await ApusNode.start(registry, configuration)
+        try FileHandle.standardOutput.write(contentsOf: Data("listening on 127.0.0.1:\(node.port),\n".utf8))
+        try await node.run()
     }
 }

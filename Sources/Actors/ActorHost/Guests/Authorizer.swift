@@ -139,7 +139,8 @@ package final class Authorizer: Sendable {
             }
             guard isOver else { continue }
             guard let question else { return worker.parker.unpark() }
-            let loss = trap.map(GuestLoss.trapped) ?? .held(.microseconds(Self.tickMicros) * Self.ticksMax)
+            let located = trap?.located()
+            let loss = located.map(GuestLoss.trapped) ?? .held(.microseconds(Self.tickMicros) * Self.ticksMax)
             logger.critical("`authorize` of \(kind) \(loss.description)")
             if let trap, trap.isFatal { apus_guest_end_process(trap.signal) }
             if trap == nil,

@@ -14,6 +14,7 @@ struct DetachedVisit: @unchecked Sendable {
     var isGivenUp = false
     /// The thread gets only the processor time that nobody else wants.
     var hasYielded = false
+    var suspicion = SuspectedDeadlock()
 
     mutating func yieldProcessor() {
         guard !hasYielded else { return }

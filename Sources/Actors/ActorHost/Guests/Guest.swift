@@ -1,11 +1,3 @@
-import CGuests
-
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Darwin)
-import Darwin
-#endif
-
 /// Code of the node's users that runs on a shard's threads: the run of an actor, the effect of a step, an
 /// asynchronous action.
 ///
@@ -21,12 +13,15 @@ protocol Guest: TaskExecutor {
     func holdMax(isTurn: Bool) -> Duration?
     /// The shard goes on with another thread, while one piece of it has its own. Called on the shard.
     func detached()
+    /// One piece of it has trapped; `lost` follows once the trap is located. Called on the shard.
+    func trapped()
     /// One piece of it holds its thread for good. Called on the shard, which goes on with another thread.
     func lost(_ loss: GuestLoss, isTurn: Bool)
 }
 
 extension Guest {
     func detached() {}
+    func trapped() {}
 }
 
 /// How a thread was lost to a guest.
@@ -36,42 +31,13 @@ enum GuestLoss {
     /// It held the thread for longer than it may.
     case held(Duration)
 
+    var isTrap: Bool { if case .trapped = self { true } else { false } }
+
     /// For people.
     var description: String {
         switch self {
         case .trapped(let trap): "trapped: \(trap.description)"
         case .held(let limit): "blocked a thread for more than \(limit)"
-        }
-    }
-}
-
-/// Why a thread will never go on.
-struct Trap: Sendable {
-    var signal: Int32
-    /// Functions, or places in the program that `addr2line` knows; innermost first.
-    var place: String
-    /// The process may be damaged, and ends.
-    var isFatal: Bool
-
-    /// For people.
-    var description: String { place.isEmpty ? cause : "\(cause), at \(place)" }
-
-    private var cause: String {
-        switch signal {
-        case SIGILL, SIGTRAP: "a Swift runtime check failed, such as an overflow or an index out of range"
-        case SIGABRT: "a cast or an assertion failed"
-        case SIGFPE: "division by zero"
-        case SIGSEGV where !isFatal: "stack overflow, possibly from infinite recursion"
-        default: "signal \(signal); memory may be corrupted"
-        }
-    }
-
-    init(of thread: UnsafeMutablePointer<apus_guest_thread>) {
-        signal = thread.pointee.signal
-        isFatal = thread.pointee.is_fatal
-        place = withUnsafeTemporaryAllocation(of: CChar.self, capacity: 1_024) { text in
-            apus_guest_describe(thread, text.baseAddress, text.count)
-            return text.baseAddress.map { String(cString: $0) } ?? ""
         }
     }
 }

@@ -69,10 +69,8 @@ package final class SteppingThread: Sendable {
                 thread.pointee.signal != 0
             else { continue }
             runner.withLock { $0 = nil }
-            var trap = Trap(of: thread)
-            // Records must be the same for one seed, whoever has built the program.
-            trap.place = ""
-            return .trapped(trap)
+            // Not located: records must be the same for one seed, whoever has built the program.
+            return .trapped(Trap(of: thread))
         }
     }
 }

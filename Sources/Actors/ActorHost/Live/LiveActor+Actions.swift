@@ -277,8 +277,9 @@ extension ActionExecution: Guest {
     func lost(_ loss: GuestLoss, isTurn: Bool) {
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"
         actor.shard.logger.critical("\(reason)")
-        guard !isOver else { return }
-        actor.end(self, .codeTrapped)
+        // The action may have timed out while its trap was located.
+        guard !isOver || loss.isTrap else { return }
+        if !isOver { actor.end(self, .codeTrapped) }
         actor.whenFree { self.actor.strike(reason, isLast: false) }
     }
 }

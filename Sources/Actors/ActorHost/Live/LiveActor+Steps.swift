@@ -312,10 +312,13 @@ extension LiveActor {
     func attemptLost(_ step: StepExecution, _ loss: GuestLoss) {
         let reason = "\(step.describe(isTurn: false)) \(loss.description)"
         shard.logger.critical("\(reason)")
-        // An attempt that was given up is nobody's concern any more.
-        guard isRunning(step, step.attempt) else { return }
-        (step.task, step.isRunning) = (nil, false)
-        failed(step, FailureRecord(type: "Trapped", message: loss.description))
+        // The attempt may have timed out while its trap was located.
+        if isRunning(step, step.trappedAttempt ?? step.attempt) {
+            (step.task, step.isRunning) = (nil, false)
+            failed(step, FailureRecord(type: "Trapped", message: loss.description))
+        } else if step.trappedAttempt == nil {
+            return
+        }
         whenFree { [self] in strike(reason, isLast: false) }
     }
 

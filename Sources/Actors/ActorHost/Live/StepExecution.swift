@@ -19,6 +19,8 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var beginning: UInt64 = 0
     /// Nobody waits for attempts up to this one any more.
     var givenUp: UInt64 = 0
+    /// The last attempt that is known to have trapped.
+    var trappedAttempt: UInt64?
     /// The value of an effect that succeeded, if that value cannot be stored.
     var unstoredResult: OperationResult?
 
@@ -52,6 +54,8 @@ extension StepExecution: Guest {
     func holdMax(isTurn: Bool) -> Duration? { nil }
 
     func detached() { if beginning == attempt { actor.limit(self) } }
+
+    func trapped() { trappedAttempt = attempt }
 
     func lost(_ loss: GuestLoss, isTurn: Bool) { actor.attemptLost(self, loss) }
 }

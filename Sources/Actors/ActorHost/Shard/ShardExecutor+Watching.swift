@@ -27,6 +27,8 @@ struct WatchedShard {
     var told: Set<UInt64> = []
     /// Threads that traps have ended.
     var traps = 0
+    /// About the shard's own thread, while it is blocked in the host's code.
+    var suspicion = SuspectedDeadlock()
 }
 
 /// Called by `GuestWatch`, on its thread.
@@ -45,6 +47,8 @@ extension ShardExecutor {
         """
     /// How long a shard may stand still because of users' code before the process ends, microseconds.
     private static let standstillMax: UInt64 = 60_000_000
+    /// How long the host's code may be blocked after a trap before a deadlock is suspected, microseconds.
+    private static let blockedAfterTrapMax: UInt64 = 10_000_000
     /// How long code that awaits may hold a thread before it makes way for others, microseconds.
     private static let computingMax: UInt64 = 500_000
 
@@ -56,6 +60,7 @@ extension ShardExecutor {
         let isUnchanged = number == watched.seat && progress == watched.progress && watched.since != 0
         if !isUnchanged || isWaiting {
             (watched.seat, watched.progress, watched.since) = (number, progress, now)
+            watched.suspicion = SuspectedDeadlock()
             stoodSince.store(0, ordering: .relaxed)
         }
         if number & 1 == 1 {
@@ -66,8 +71,12 @@ extension ShardExecutor {
             }
             return true
         }
-        if isUnchanged, !isWaiting { noteStandstill(now) }
-        return !isWaiting
+        guard isUnchanged, !isWaiting else { return !isWaiting }
+        if now - watched.since > Self.blockedAfterTrapMax, let thread = currentDriver {
+            _ = watched.suspicion.examine(thread, trapsBefore: trapsBefore, now: now)
+        }
+        noteStandstill(now)
+        return true
     }
 
     private var currentDriver: UnsafeMutablePointer<apus_guest_thread>? {
@@ -129,6 +138,9 @@ extension ShardExecutor {
                 } else if let limit = detached.guest.holdMax(isTurn: detached.isTurn),
                     held > UInt64(clamping: limit.wholeMicroseconds)
                 {
+                    let isVictim = losses[number]?.suspicion.examine(
+                        detached.thread, trapsBefore: trapsBefore, now: now)
+                    if isVictim == true { continue }
                     losses[number]?.isGivenUp = true
                     losses[number]?.yieldProcessor()
                     lost.append((detached, .held(limit)))
@@ -147,7 +159,17 @@ extension ShardExecutor {
             reports?.tell("\(place) is blocking a thread; \(name) continues on a new thread")
         }
         for (detached, loss) in lost {
-            give(up: detached.guest, isTurn: detached.isTurn, isForgotten: detached.isGivenUp, loss)
+            let give: @Sendable (GuestLoss) -> Void = { [self, traps = watched.traps] loss in
+                self.give(
+                    up: detached.guest, isTurn: detached.isTurn, isForgotten: detached.isGivenUp, loss,
+                    traps: traps)
+            }
+            guard case .trapped(let trap) = loss else {
+                give(loss)
+                continue
+            }
+            if !detached.isGivenUp { post { detached.guest.trapped() } }
+            trap.locate { give(.trapped($0)) }
         }
     }
 
@@ -158,14 +180,18 @@ extension ShardExecutor {
         seat.store(number &+ 1, ordering: .releasing)
         var trap = trap
         trap.isFatal = guests.isFatal(visit.guest.describe(isTurn: visit.isTurn))
-        give(up: visit.guest, isTurn: visit.isTurn, .trapped(trap))
+        give(up: visit.guest, isTurn: visit.isTurn, .trapped(trap), traps: watched.traps)
     }
 
-    /// - Parameter isForgotten: nobody waits for the guest any more.
-    private func give(up guest: any Guest, isTurn: Bool, isForgotten: Bool = false, _ loss: GuestLoss) {
-        let isFull = watched.traps >= Self.trapsMax
+    /// - Parameters:
+    ///   - isForgotten: nobody waits for the guest any more.
+    ///   - traps: the number of the shard's threads that have trapped.
+    private func give(
+        up guest: any Guest, isTurn: Bool, isForgotten: Bool = false, _ loss: GuestLoss, traps: Int
+    ) {
+        let isFull = traps >= Self.trapsMax
         if isFull {
-            reports?.tell("traps have terminated \(watched.traps) threads of \(name); the process is exiting")
+            reports?.tell("traps have terminated \(traps) threads of \(name); the process is exiting")
         }
         post { [self] in
             if !isForgotten { guest.lost(loss, isTurn: isTurn) }
@@ -179,14 +205,20 @@ extension ShardExecutor {
     }
 
     /// Nobody waits any more for what a guest's asynchronous code does.
-    /// - Returns: how many threads such code of the same actor holds.
+    /// - Returns: how many threads such code of the same actor holds; 0 if they are victims of a deadlock.
     func giveUp(_ guest: any Guest) -> Int {
         losses.withLock { losses in
             for (number, detached) in losses where detached.guest === guest && !detached.isTurn {
                 losses[number]?.isGivenUp = true
                 losses[number]?.yieldProcessor()
             }
-            return losses.values.count { $0.isGivenUp && $0.guest.culprit === guest.culprit }
+            let overdue = losses.values.filter { $0.isGivenUp && $0.guest.culprit === guest.culprit }
+            if overdue.count >= LiveActor.overdueThreadsMax,
+                overdue.allSatisfy({ SuspectedDeadlock.applies(to: $0.thread, trapsBefore: trapsBefore) })
+            {
+                apus_guests_declare_deadlock()
+            }
+            return apus_guests_are_deadlocked() ? 0 : overdue.count
         }
     }
 }

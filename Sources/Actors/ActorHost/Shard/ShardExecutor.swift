@@ -69,6 +69,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private var steppedGuests: SteppedGuests?
     /// Belongs to `GuestWatch`.
     var watched = WatchedShard()
+    /// Traps of the process that happened before the shard existed.
+    let trapsBefore = apus_guests_trap_count()
     /// Since when the shard does nothing although it should, microseconds of the monotonic clock; 0: it
     /// works.
     let stoodSince = Atomic<UInt64>(0)

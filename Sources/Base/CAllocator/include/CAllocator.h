@@ -6,4 +6,5 @@
 void apus_allocator_configure(void);
 
 /// Returns unused memory to the system. Takes milliseconds; not for a thread that others wait for.
+/// Does nothing unless `apus_allocator_configure` was called.
 void apus_allocator_trim(void);

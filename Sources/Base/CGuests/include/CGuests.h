@@ -20,7 +20,7 @@ struct apus_guest_thread {
     volatile bool is_fatal;
     int32_t system_id;
     volatile int32_t frame_count;
-    void *frames[24];
+    uintptr_t frames[64];
     void *signal_stack;
     uintptr_t stack_low;
     uintptr_t stack_high;
@@ -30,8 +30,11 @@ struct apus_guest_thread {
     uint32_t steps;
 };
 
-/// Catches the signals of traps. What is called a second time changes nothing.
-void apus_guests_install(void);
+/// Sets whether `apus_guests_install` may install signal handlers. Handlers that are installed stay.
+void apus_guests_allow_handlers(bool allows);
+
+/// Installs the signal handlers for traps once, if that is allowed. Returns whether they are installed.
+bool apus_guests_install(void);
 
 /// Waits until a thread has ended or `apus_guests_ring` is called, or for that long.
 void apus_guests_wait(int milliseconds);
@@ -64,9 +67,10 @@ static inline size_t apus_guest_stack_left(void) {
     return here > apus_guest_here->stack_low ? here - apus_guest_here->stack_low : 0;
 }
 
-/// Writes where the trap was into `text`, innermost first: names of functions, or places in a program that
-/// `addr2line` knows.
-void apus_guest_describe(const struct apus_guest_thread *thread, char *text, size_t size);
+/// A code address on the stack of a thread that has trapped. Index 0 is the innermost frame.
+static inline uintptr_t apus_guest_frame(const struct apus_guest_thread *thread, int32_t index) {
+    return thread->frames[index];
+}
 
 /// Lets the thread have only the processor time that nobody else wants.
 void apus_guest_yield_processor(const struct apus_guest_thread *thread);
@@ -76,3 +80,53 @@ void apus_guest_release_stack(const struct apus_guest_thread *thread);
 
 /// Ends the process by the signal that a thread has met, as if it had not been caught.
 void apus_guest_end_process(int signal);
+
+// MARK: Deadlocks after a trap
+
+/// The number of threads of the process that have trapped.
+uint64_t apus_guests_trap_count(void);
+
+/// Starts a thread that, from the first trap on, looks for threads that wait for a trapped thread's lock.
+void apus_guests_monitor(void);
+
+/// Whether the thread is in a futex wait without a timeout. True if Linux does not tell; false elsewhere.
+bool apus_guest_waits_indefinitely(const struct apus_guest_thread *thread);
+
+/// Reports a deadlock on the standard error, sets a deadline for the process, and ends `apus_guests_wait`.
+void apus_guests_declare_deadlock(void);
+
+/// Whether a deadlock was declared.
+bool apus_guests_are_deadlocked(void);
+
+/// Ends the process by SIGALRM after at most that time, or with status 142 if it is process 1.
+void apus_process_set_deadline(unsigned seconds);
+
+/// Blocks until the deadline ends the process, and makes sure that one thread accepts its signal.
+__attribute__((noreturn)) void apus_process_await_deadline(void);
+
+/// Flushes the standard output, unless another thread holds its lock.
+void apus_process_flush_output(void);
+
+// MARK: Symbols
+
+/// A child process that reads addresses from a socket and writes functions and lines to it.
+struct apus_symbolizer {
+    /// Negative if the process could not be started.
+    int socket;
+    int process;
+};
+
+/// Starts `llvm-symbolizer` or `addr2line` for the running executable.
+struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm);
+
+/// Ends the process and closes its socket.
+void apus_symbolizer_stop(struct apus_symbolizer symbolizer);
+
+/// Converts a code address to an address in the executable's file. Returns 0 for code in a shared library.
+uintptr_t apus_symbol_file_address(uintptr_t address);
+
+/// Writes the exported symbol at an address, or else its file and offset.
+void apus_symbol_describe(uintptr_t address, char *text, size_t size);
+
+/// Returns the readable form of a symbol, which the caller frees, or NULL if the symbol is not mangled.
+char *apus_symbol_demangle(const char *name);

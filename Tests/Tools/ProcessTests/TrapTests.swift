@@ -1,0 +1,126 @@
+import Foundation
+import NIOHTTP1
+import RogueActors
+import Testing
+
+extension ProcessTests {
+    @Suite("Locating and containing traps", .serialized, .timeLimit(.minutes(3)))
+    struct TrapTests {
+        @discardableResult
+        private func call(
+            _ action: String, _ input: String? = nil, on key: String, port: Int
+        ) async throws -> Answer {
+            try await HTTPClient().send(
+                .POST, "/actors/hazard/\(key)/actions/\(action)", input.map { "\"\($0)\"" } ?? "", port: port,
+                within: .seconds(30))
+        }
+
+        private func strikes(of key: String, port: Int) async throws -> [String] {
+            let answer = try await HTTPClient().send(.GET, "/actors/hazard/\(key)", port: port)
+            let run = try #require(answer.json["run"] as? [String: Any], "\(answer.text)")
+            return (run["strikes"] as? [[String: Any]] ?? []).compactMap { $0["reason"] as? String }
+        }
+
+        /// Without `PATH`, the node finds only `/usr/bin/addr2line`.
+        @Test("The log and the actor's record name the function, file and line", arguments: [true, false])
+        func location(hasPath: Bool) async throws {
+            try await ProcessFixture.with(program: "RogueNode") { fixture in
+                let node = try await fixture.startNode(
+                    environment: hasPath ? [:] : ["PATH": fixture.directory])
+                let port = try await fixture.port()
+                for (index, deed) in [Misdeed.overflow, .index, .cast, .recursion].map(\.rawValue)
+                    .enumerated()
+                {
+                    try await call("trap", deed, on: deed, port: port)
+                    // A second request is answered only after the trap is recorded.
+                    try await call("use", "mutex", on: deed, port: port)
+                    // A stack overflow can stop at the start of the function; its caller is on the line.
+                    let place = "Hazard.trap(_:_:) at Hazard.swift:\(Hazard.firstTrapLine + index)"
+                    #expect(try await node.line(containing: "hazard/\(deed) trapped").contains(place))
+                    let recorded = try await strikes(of: deed, port: port)
+                    #expect(recorded.count == 1 && recorded.allSatisfy { $0.contains(place) }, "\(recorded)")
+                }
+            }
+        }
+
+        @Test(
+            "A lock that a trap leaves held ends the process, and only the actor that trapped is blamed",
+            arguments: [Hazard.Lock.staticLet, .mutex, .semaphore])
+        func abandonedLock(_ lock: Hazard.Lock) async throws {
+            try await ProcessFixture.with(program: "RogueNode") { fixture in
+                let node = try await fixture.startNode()
+                var port = try await fixture.port()
+                try await call("use", "standardOutput", on: "victim", port: port)
+                #expect(try await call("trapHolding", lock.rawValue, on: "culprit", port: port).status == 500)
+                let blocked = try? await call("use", lock.rawValue, on: "victim", port: port)
+                #expect(blocked == nil)
+                #expect(try await node.waitForEnd() == .exited(70))
+                fixture.forgetNode()
+                try await fixture.startNode()
+                port = try await fixture.port()
+                #expect(try await strikes(of: "culprit", port: port).count == 1)
+                #expect(try await strikes(of: "victim", port: port) == [])
+                #expect(try await call("use", "mutex", on: "victim", port: port).status == 200)
+            }
+        }
+
+        @Test("After a trap inside print, other actors can print and SIGTERM stops the node")
+        func standardOutput() async throws {
+            try await ProcessFixture.with(program: "RogueNode") { fixture in
+                try await fixture.startNode()
+                let port = try await fixture.port()
+                #expect(try await call("trapHolding", "standardOutput", on: "a", port: port).status == 500)
+                #expect(try await call("use", "standardOutput", on: "b", port: port).status == 200)
+                #expect(try await fixture.stopNode() == .exited(0))
+                #expect(fixture.nodeOutput.contains("item 7"))
+            }
+        }
+
+        private static let unshare = "/usr/bin/unshare"
+        private static let namespace = ["--map-root-user", "--pid", "--fork", "--kill-child"]
+
+        @Test(
+            "As process 1, the node exits after memory corruption even if its allocator is locked",
+            .enabled("needs a PID namespace") {
+                (try? await ChildProcess(unshare, namespace + ["true"]).waitForEnd()) == .exited(0)
+            })
+        func firstProcess() async throws {
+            try await ProcessFixture.with(program: "RogueNode") { fixture in
+                let node = try ChildProcess(
+                    Self.unshare,
+                    Self.namespace + [
+                        try Programs.path("RogueNode"), "--data", fixture.data, "--listen", "127.0.0.1:0",
+                    ],
+                    environment: ["MALLOC_ARENA_MAX": "1"])
+                defer { node.send(SIGKILL) }
+                let port = try node.port(in: try await node.line(containing: "listening on "))
+                async let _ = try? call("freeTwice", on: "a", port: port)
+                #expect(
+                    [.exited(128 + SIGALRM), .exited(128 + SIGABRT)].contains(try await node.waitForEnd()))
+            }
+        }
+
+        @Test("An embedded node leaves the allocator alone, and traps too if it is told to")
+        func embedded() async throws {
+            try await ProcessFixture.with(program: "RogueNode") { fixture in
+                func hasDefaultAllocator() async throws -> Bool? {
+                    try await call("hasDefaultAllocator", on: "a", port: fixture.port()).json["output"]
+                        as? Bool
+                }
+                try await fixture.startNode()
+                #expect(try await hasDefaultAllocator() == false)
+                try await fixture.killNode()
+                let node = try await fixture.startNode(
+                    environment: [
+                        "ROGUE_EMBEDDED": "1", "ROGUE_MARKS": fixture.directory,
+                        "SWIFT_BACKTRACE": "enable=no",
+                    ])
+                #expect(try await hasDefaultAllocator() == true)
+                let port = try await fixture.port()
+                #expect(try await HTTPClient().send(.GET, "/api/openapi.json", port: port).status == 200)
+                _ = try? await call("trap", "overflow", on: "a", port: port)
+                #expect([.signalled(SIGILL), .signalled(SIGTRAP)].contains(try await node.waitForEnd()))
+            }
+        }
+    }
+}
