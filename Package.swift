@@ -146,6 +146,7 @@ let package = Package(
         vocabulary("Identifiers"),
         vocabulary("ByteCoding", ["CChecksum", "Identifiers"]),
         vocabulary("TimeAndChance"),
+        vocabulary("TimeZones", ["ByteCoding", "TimeAndChance"]),
         vocabulary("SQLValues", ["TimeAndChance"]),
         vocabulary("DeclaredTypes", ["Identifiers"]),
         driver("TLSStream", in: "Base", ["COpenSSL"]),
@@ -154,13 +155,13 @@ let package = Package(
         core("WorkflowCore", in: "Actors"),
         core("MailboxCore", in: "Actors", [deque]),
         core("TimerCore", in: "Actors", [heap]),
-        core("ScheduleCore", in: "Actors"),
+        core("ScheduleCore", in: "Actors", ["TimeZones"]),
         host(
             "ActorHost", in: "Actors",
             [
                 "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "TimerCore", "ScheduleCore",
                 "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CAllocator", "CGuests",
-                deque, logging,
+                "TimeZones", deque, logging,
             ]),
 
         host("StoreInMemory", in: "Actors", ["ActorHost", "PartitionStore"]),
@@ -233,7 +234,7 @@ let package = Package(
             "ApusNode", in: "API",
             [
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "MeshProtocol",
-                "NodeAssembly", logging, arguments,
+                "NodeAssembly", "CGuests", logging, arguments,
             ]),
         program(
             "ApusTesting", in: "API",
@@ -328,17 +329,18 @@ let package = Package(
         tests("IdentifiersTests", in: "Base"),
         tests("ByteCodingTests", in: "Base"),
         tests("TimeAndChanceTests", in: "Base"),
+        tests(of: "TimeZones", in: "Base"),
         tests(of: "DeclaredTypes", in: "Base"),
 
         tests(of: "WorkflowCore", in: "Actors"),
         tests(of: "MailboxCore", in: "Actors"),
         tests(of: "TimerCore", in: "Actors"),
-        tests(of: "ScheduleCore", in: "Actors"),
+        tests(of: "ScheduleCore", in: "Actors", ["TimeZones"]),
         tests(
             of: "ActorHost", in: "Actors",
             [
                 "Apus", "WorkflowTrials", "RogueActors", "PartitionStore", "ClientProtocol", "MailboxCore",
-                "WorkflowCore", "DeclaredTypes", "TestAids", logging,
+                "WorkflowCore", "DeclaredTypes", "TestAids", "ScheduleCore", "TimeZones", logging,
             ]),
         tests(of: "RandomWorkflows", in: "Actors", ["ActorHost"]),
 
@@ -449,7 +451,7 @@ let package = Package(
                 "WorkflowCore", "ClientProtocol", "SessionCore", "MailboxCore", "ScheduleCore", "AccessCore",
                 "PartitionStore", "ActorHost", "ClientGateway", "OperatorCommands", "ReplicationCore",
                 "PlacementCore", "ConsensusCore", "ControlCore", "ConsensusStore", "MembershipCore",
-                "MeshProtocol", "MeshTransport", "ClusterMembership", "ClusterHost",
+                "MeshProtocol", "MeshTransport", "ClusterMembership", "ClusterHost", "TimeZones",
             ], path: "Tests/Fuzz/FuzzTargets", swiftSettings: house),
         tests("FuzzTests", in: "Fuzz", ["FuzzTargets"]),
         tests("TidyTests", in: "House"),

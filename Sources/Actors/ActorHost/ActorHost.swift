@@ -1,5 +1,6 @@
 import Apus
 import CAllocator
+import CGuests
 import ClientProtocol
 import Identifiers
 import Logging
@@ -19,6 +20,8 @@ public final class ActorHost: ActorService {
     private let nextToken = Atomic<UInt64>(1)
     let logger: Logger
     let census = Census()
+    let scheduleReviews: [ScheduleReview]
+    private let zonePolling: Task<Void, any Error>?
     private let startedAt: Timestamp
     private let patience: Duration
     /// Which actor a subscription belongs to, to find its shard again.
@@ -35,7 +38,8 @@ public final class ActorHost: ActorService {
         settings: HostSettings = HostSettings(), carrier: (any PartitionCarrier)? = nil, logger: Logger,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
-        apus_allocator_configure()
+        if settings.tunesAllocator { apus_allocator_configure() }
+        apus_guests_allow_handlers(settings.handlesTraps)
         let definitions = Dictionary(kinds.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
         self.store = store
         self.logger = logger
@@ -48,12 +52,17 @@ public final class ActorHost: ActorService {
         }
         self.shards = shards
         ring = store.identity.ring
-        for shard in shards {
+        scheduleReviews = shards.map(ScheduleReview.init)
+        zonePolling = clock.isReal ? ScheduleReview.poll(scheduleReviews) : nil
+        for (shard, review) in zip(shards, scheduleReviews) {
             shard.carry = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
                 carry(batch, by: carrier, done)
             }
-            shard.onServing = { [weak self] partition in self?.retryMessages(to: partition) }
+            shard.onServing = { [weak self] partition in
+                self?.retryMessages(to: partition)
+                review.add(partition)
+            }
             shard.ask = { [weak self] request, reply in
                 guard let self else { return reply(.failure(.stopping)) }
                 (router() ?? self).submit(request, reply: reply)
@@ -71,6 +80,8 @@ public final class ActorHost: ActorService {
                 Self.share(events, shards, \.partition) { shard, events in shard.handle(events) }
             }, onFailure: onFailure)
     }
+
+    deinit { zonePolling?.cancel() }
 
     /// Hands each shard those that are about its partitions.
     private static func share<Item: Sendable>(

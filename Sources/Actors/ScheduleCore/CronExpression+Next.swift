@@ -1,4 +1,5 @@
 import TimeAndChance
+import TimeZones
 
 /// When an expression comes true. All times are in seconds since 1970.
 ///
@@ -13,7 +14,7 @@ extension CronExpression {
     private static let shiftMax = 25 * 3600
 
     /// The first time after another.
-    public func next(after time: Int, in zone: some ZoneClock) -> Int? {
+    public func next(after time: Int, in zone: some ZoneRules) -> Int? {
         // Only whole minutes count.
         let earliest = (time >= 0 ? time / 60 : (time - 59) / 60) * 60 + 60
         var start = earliest - Self.shiftMax
@@ -21,7 +22,7 @@ extension CronExpression {
         var shown = start + zone.offset(at: start)
         while start <= earliest + Self.gapMax {
             let offset = zone.offset(at: start)
-            let end = zone.change(after: start) ?? earliest + 2 * Self.gapMax
+            let end = zone.transition(after: start) ?? earliest + 2 * Self.gapMax
             if !isHourly, start >= earliest, shown < start + offset,
                 match(from: shown, before: start + offset) != nil
             {
@@ -38,7 +39,7 @@ extension CronExpression {
     }
 
     /// The last time up to another, but after an earlier one.
-    public func last(through time: Int, after earlier: Int, in zone: some ZoneClock) -> Int? {
+    public func last(through time: Int, after earlier: Int, in zone: some ZoneRules) -> Int? {
         // It is near, mostly; so the search begins near.
         var span = 3600
         while true {
@@ -61,7 +62,7 @@ extension CronExpression {
                 time = GregorianDay(year: date.year, month: date.month + 1, day: 1).days * 86_400
                 continue
             }
-            if hasDay(date.day, date.weekday), let minute = minute(from: time % 86_400 / 60) {
+            if hasDay(date), let minute = minute(from: time % 86_400 / 60) {
                 let found = day * 86_400 + minute * 60
                 return found < end ? found : nil
             }

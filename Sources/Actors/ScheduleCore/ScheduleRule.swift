@@ -1,5 +1,6 @@
 import ByteCoding
 import TimeAndChance
+import TimeZones
 
 /// When an action comes by itself.
 public enum ScheduleRule: Hashable, Sendable {
@@ -24,7 +25,8 @@ public enum ScheduleRule: Hashable, Sendable {
     }
 
     public static func cron(_ text: String, timeZone: String) throws(Fault) -> ScheduleRule {
-        guard NamedZone(timeZone) != nil else {
+        let timeZone = timeZone.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        guard ZoneDatabase.system.rules(for: timeZone) != nil else {
             throw Fault(
                 description:
                     "unknown time zone \"\(timeZone.prefix(60))\"; use an IANA name such as Europe/Berlin")
@@ -45,7 +47,7 @@ public enum ScheduleRule: Hashable, Sendable {
                 by: (time.rawValue - start.rawValue) / step + 1)
             return overflow ? nil : start + .microseconds(Int64(clamping: next))
         case .cron(let expression, let name):
-            guard let zone = NamedZone(name) else { return nil }
+            guard let zone = ZoneDatabase.system.rules(for: name) else { return nil }
             return expression.next(after: time.seconds, in: zone).map(Timestamp.init(seconds:))
         }
     }
@@ -59,7 +61,7 @@ public enum ScheduleRule: Hashable, Sendable {
             let step = UInt64(interval.wholeMicroseconds)
             return Timestamp(rawValue: time.rawValue - (time.rawValue - first.rawValue) % step)
         case .cron(let expression, let name):
-            guard let zone = NamedZone(name) else { return first }
+            guard let zone = ZoneDatabase.system.rules(for: name) else { return first }
             return expression.last(through: time.seconds, after: first.seconds, in: zone)
                 .map(Timestamp.init(seconds:)) ?? first
         }
@@ -79,7 +81,7 @@ public enum ScheduleRule: Hashable, Sendable {
 
 extension Timestamp {
     fileprivate var seconds: Int { Int(rawValue / 1_000_000) }
-    fileprivate init(seconds: Int) { self.init(rawValue: UInt64(max(0, seconds)) * 1_000_000) }
+    fileprivate init(seconds: Int) { self = Timestamp(rawValue: 0) + .seconds(seconds) }
 }
 
 extension ScheduleRule {

@@ -11,6 +11,7 @@ final class HeldStore: HostStore {
         var committed: [PartitionEvent] = []
         var holdsDurable = false
         var holdsApplied = false
+        var formatVersion = FormatVersion.current
         var onEvents: (@Sendable ([PartitionEvent]) -> Void)?
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
     }
@@ -51,6 +52,10 @@ final class HeldStore: HostStore {
     // MARK: HostStore
 
     var identity: StoreIdentity { base.identity }
+    var formatVersion: FormatVersion {
+        get { held.withLock { $0.formatVersion } }
+        set { held.withLock { $0.formatVersion = newValue } }
+    }
     var backlogBytes: Int { base.backlogBytes }
     var startsEmptyLogs: Bool { base.startsEmptyLogs }
 

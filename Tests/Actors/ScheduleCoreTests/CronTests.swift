@@ -2,6 +2,7 @@ import Foundation
 import ScheduleCore
 import Testing
 import TimeAndChance
+import TimeZones
 
 @Suite("Cron expressions")
 struct CronTests {
@@ -9,7 +10,7 @@ struct CronTests {
     private func next(_ expression: String, _ zone: String, after time: String, count: Int) throws -> [String]
     {
         let cron = try CronExpression(expression)
-        let clock = try #require(NamedZone(zone))
+        let clock = try #require(ZoneDatabase.system.rules(for: zone) as? ZoneFile)
         var time = try seconds(time)
         var found: [String] = []
         for _ in 0..<count {
@@ -23,7 +24,7 @@ struct CronTests {
         Int(try Date(text, strategy: .iso8601).timeIntervalSince1970)
     }
 
-    private func text(_ time: Int, _ clock: NamedZone) -> String {
+    private func text(_ time: Int, _ clock: ZoneFile) -> String {
         let offset = clock.offset(at: time)
         let date = Date(timeIntervalSince1970: Double(time + offset)).formatted(.iso8601)
         return date.dropLast(4).replacing("T", with: " ") + " +\(offset / 3600)"
@@ -57,7 +58,38 @@ struct CronTests {
         ])
     func times(_ expression: String, _ expected: [String]) throws {
         #expect(
-            try next(expression, "UTC", after: "2026-12-31T23:59:59Z", count: expected.count) == expected)
+            try next(expression, "Etc/UTC", after: "2026-12-31T23:59:59Z", count: expected.count) == expected)
+        #expect(try !CronExpression(expression).isExtended)
+    }
+
+    @Test(
+        "Relative days, full names and whole-range steps match the calendar and need format version 3",
+        arguments: [
+            ("0 0 L * *", ["2027-01-31", "2027-02-28", "2027-03-31", "2027-04-30"]),
+            ("0 0 l 2 ?", ["2027-02-28", "2028-02-29"]),
+            ("0 0 15,L * *", ["2027-01-15", "2027-01-31", "2027-02-15"]),
+            ("0 0 L-2 * *", ["2027-01-29", "2027-02-26"]),
+            ("0 0 LW * *", ["2027-01-29", "2027-02-26", "2027-03-31"]),
+            // 1 May 2027 is a Saturday, and 1 August a Sunday.
+            ("0 0 1W 5,6,8 *", ["2027-05-03", "2027-06-01", "2027-08-02"]),
+            ("0 0 15W 5 *", ["2027-05-14", "2028-05-15"]),
+            ("0 0 31W * *", ["2027-01-29", "2027-03-31", "2027-05-31", "2027-07-30"]),
+            ("0 0 * * MON#2", ["2027-01-11", "2027-02-08", "2027-03-08"]),
+            ("0 0 ? * 7#1,0#3", ["2027-01-03", "2027-01-17", "2027-02-07"]),
+            ("0 0 * 2 MON#5", ["2044-02-29", "2072-02-29"]),
+            ("0 0 * * 5L", ["2027-01-29", "2027-02-26", "2027-03-26", "2027-04-30"]),
+            ("0 0 * * L5,sun#L", ["2027-01-29", "2027-01-31"]),
+            ("0 0 L * MON#1", ["2027-01-04", "2027-01-31", "2027-02-01"]),
+            ("0 0 * September Tues-Thursday", ["2027-09-01", "2027-09-02", "2027-09-07"]),
+            ("0 0 * * MON, WED", ["2027-01-04", "2027-01-06"]),
+            ("0 */24 * * *", ["2027-01-01", "2027-01-02"]),
+            ("*/60 0 * * *", ["2027-01-01", "2027-01-02"]),
+        ])
+    func extendedForms(_ expression: String, _ days: [String]) throws {
+        #expect(
+            try next(expression, "Etc/UTC", after: "2026-12-31T23:59:59Z", count: days.count)
+                == days.map { $0 + " 00:00 +0" })
+        #expect(try CronExpression(expression).isExtended)
     }
 
     @Test(
@@ -96,7 +128,7 @@ struct CronTests {
         ])
     func onceADay(_ zone: String) throws {
         let cron = try CronExpression("30 2 * * *")
-        let clock = try #require(NamedZone(zone))
+        let clock = try #require(ZoneDatabase.system.rules(for: zone) as? ZoneFile)
         var time = try seconds("2027-01-01T12:00:00Z")
         time = try #require(cron.next(after: time, in: clock))
         var day = (time + clock.offset(at: time)) / 86_400
@@ -110,7 +142,7 @@ struct CronTests {
 
     @Test("The last time is one that `next` names, and no later one is")
     func last() throws {
-        let clock = try #require(NamedZone("Europe/Berlin"))
+        let clock = try #require(ZoneDatabase.system.rules(for: "Europe/Berlin") as? ZoneFile)
         for expression in ["30 2 * * *", "*/7 * * * *", "0 0 1 */3 *", "0 0 29 2 *"] {
             let cron = try CronExpression(expression)
             let (early, now) = (try seconds("2027-01-01T12:00:00Z"), try seconds("2029-07-01T12:34:56Z"))
@@ -133,13 +165,21 @@ struct CronTests {
                 "0 0 * * Freitag",
                 "in the day of the week field, \"FREITAG\" must be from 0 to 7 or SUN to SAT"
             ),
-            ("*/0 * * * *", "step \"0\" must be from 1 to 59"),
+            ("*/0 * * * *", "step \"0\" must be from 1 to 60"),
             ("1,,2 * * * *", "\"\" must be from 0 to 59"),
             ("0 0 30 2 *", "none of its months has that day"),
             ("0 0 31 4,6 *", "none of its months has that day"),
             ("@reboot", "unknown shortcut @reboot; expected one of: @annually"),
             ("\u{0661} * * * *", "must be from 0 to 59"),
             ("", "found 0 fields"),
+            ("*/90 * * * *", "use schedule(every:) for a longer interval"),
+            ("0 0 * * MON#6", "\"6\" must be from 1 to 5"),
+            ("0 0 * * L", "such as FRIL"),
+            ("0 0 32W * *", "\"32\" must be from 1 to 31"),
+            ("0 0 L-30 2 *", "none of its months has that day"),
+            ("0 L * * *", "in the hour field"),
+            ("CRON_TZ=Asia/Tokyo 0 9 * * *", "timeZone argument"),
+            ("@every 5m", "use schedule(every:)"),
         ])
     func refused(_ expression: String, _ reason: String) {
         let fault = #expect(throws: CronExpression.Fault.self) { try CronExpression(expression) }

@@ -7,7 +7,7 @@ extension FuzzTarget {
         for (id, _) in stored {
             var book = ScheduleBook()
             guard (try? book.restore(id: id, value: bytes)) != nil else { continue }
-            _ = (book.timer, book.wake)
+            _ = (book.timer, book.wake, book.followZoneRules(at: noon))
             for _ in 0..<3 {
                 guard case .fire(let firing, _) = book.next(at: noon) else { break }
                 guard case .put(_, let value)? = book.end(firing, .completed(output: nil), at: noon).first
@@ -29,6 +29,7 @@ extension FuzzTarget {
         let rules: [ScheduleRule] = [
             .once(at: noon), .every(.seconds(60), from: start),
             (try? .cron("30 2 * * MON-FRI", timeZone: "Europe/Berlin")) ?? .once(at: noon),
+            (try? .cron("*/60 9 LW,L-2 * MON#2,5L", timeZone: "UTC+05:30")) ?? .once(at: noon),
         ]
         var changes: [ScheduleBook.Change] = []
         for (index, rule) in rules.enumerated() {

@@ -80,6 +80,7 @@ struct FuzzTests {
         "MailboxCore/Messages/UndeliveredMessages": "UndeliveredMessage",
         "AccessCore/AccessBook": "AccessBook",
         "AccessCore/AccessGrant": "AccessBook",
+        "TimeZones/ZoneFile": "ZoneFile",
         "ScheduleCore/Schedule": "ScheduleBook",
         "ScheduleCore/ScheduleRule": "ScheduleBook",
         "ActorHost/ReplyRecord": "ReplyRecord",

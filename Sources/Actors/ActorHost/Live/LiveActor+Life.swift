@@ -86,6 +86,7 @@ extension LiveActor {
             // process.
             record([]) { [self] in whenFree { if self.code.task == nil { self.startRun() } } }
         }
+        ScheduleReview.correct(self)
         do {
             let earlier = schedules.schedules
             var (_, turn) = try performTurn(.hook("onWake")) { ((), try instance.wake(now: now)) }

@@ -29,6 +29,7 @@ extension LiveActor {
                     "too_many", "an actor can have at most \(ScheduleBook.schedulesMax) schedules",
                     group: "schedule", metadata: ["limit": String(ScheduleBook.schedulesMax)])
             }
+            try ScheduleReview.admit(schedule, to: self)
             names.insert(schedule.name)
         }
     }

@@ -1,18 +1,13 @@
 import Foundation
 
-/// What the clocks of a place show, in seconds since 1970, as if these were counted there and not in UTC.
-public protocol ZoneClock: Sendable {
-    /// How far they are ahead of UTC.
-    func offset(at time: Int) -> Int
-    /// When that changes next; nil: never, as far as is known.
-    func change(after time: Int) -> Int?
-}
-
-/// A time zone by its name in the IANA database.
-public struct NamedZone: ZoneClock {
+/// A time zone from the rules that are compiled into Foundation.
+///
+/// System updates do not change these rules on Linux, so they serve only names that have no zone file. Earlier
+/// releases resolved every name this way, including abbreviations, and their schedules must keep firing.
+public struct FoundationZone: ZoneRules {
     private let zone: TimeZone
 
-    /// - Returns: nil if there is none of that name. Letter case counts for nothing.
+    /// Returns nil if Foundation does not know the name.
     public init?(_ name: String) {
         let known =
             TimeZone(identifier: name)
@@ -26,10 +21,10 @@ public struct NamedZone: ZoneClock {
         zone.secondsFromGMT(for: Date(timeIntervalSince1970: Double(time)))
     }
 
-    public func change(after time: Int) -> Int? {
+    public func transition(after time: Int) -> Int? {
         zone.nextDaylightSavingTimeTransition(after: Date(timeIntervalSince1970: Double(time)))
             .map { Int($0.timeIntervalSince1970.rounded()) }
-            // Asked at a change, Foundation may name that one.
+            // At the instant of a transition, Foundation may return that same transition.
             .flatMap { $0 > time ? $0 : nil }
     }
 }

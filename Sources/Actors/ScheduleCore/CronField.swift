@@ -1,0 +1,150 @@
+/// Parses one of the five fields of a cron expression.
+enum CronField {
+    case minute, hour, monthDay, month, weekday
+
+    /// The values that a field matches.
+    struct Values: Hashable, Sendable {
+        /// One bit for each number.
+        var bits: UInt64 = 0
+        var relativeDays: Set<RelativeDay> = []
+        /// Whether the field uses syntax that nodes before format version 3 cannot parse.
+        var isExtended = false
+
+        func contains(_ value: Int) -> Bool { bits >> value & 1 == 1 }
+    }
+
+    /// The reason why a field is invalid.
+    struct Problem: Error { var reason: String }
+
+    private var name: String {
+        switch self {
+        case .minute: "minute"
+        case .hour: "hour"
+        case .monthDay: "day of the month"
+        case .month: "month"
+        case .weekday: "day of the week"
+        }
+    }
+
+    private var range: ClosedRange<Int> {
+        switch self {
+        case .minute: 0...59
+        case .hour: 0...23
+        case .monthDay: 1...31
+        case .month: 1...12
+        case .weekday: 0...7
+        }
+    }
+
+    /// The number of distinct values. Sunday is both 0 and 7.
+    private var cycle: Int { self == .weekday ? 7 : range.count }
+
+    /// The names of the values, starting at the lowest.
+    private var names: [String] {
+        switch self {
+        case .month:
+            [
+                "JANUARY", "FEBRUARY", "MARCH", "APRIL", "MAY", "JUNE", "JULY", "AUGUST", "SEPTEMBER",
+                "OCTOBER", "NOVEMBER", "DECEMBER",
+            ]
+        case .weekday: ["SUNDAY", "MONDAY", "TUESDAY", "WEDNESDAY", "THURSDAY", "FRIDAY", "SATURDAY"]
+        default: []
+        }
+    }
+
+    /// - Parameter word: the field in upper case.
+    func parse(_ word: String) throws(Problem) -> Values {
+        var values = Values()
+        for part in word.split(separator: ",", omittingEmptySubsequences: false) {
+            if self == .monthDay, let day = try relativeMonthDay(part) {
+                values.relativeDays.insert(day)
+            } else if self == .weekday, let days = try relativeWeekdays(part) {
+                values.relativeDays.formUnion(days)
+            } else {
+                try addRange(part, to: &values)
+            }
+        }
+        if self == .weekday { values.bits = (values.bits | values.bits >> 7) & 0x7F }
+        if !values.relativeDays.isEmpty { values.isExtended = true }
+        return values
+    }
+
+    private func relativeMonthDay(_ part: Substring) throws(Problem) -> RelativeDay? {
+        if part == "L" { return .beforeEnd(0) }
+        if part == "LW" { return .lastWorkday }
+        if part.hasPrefix("L-") { return .beforeEnd(try number(part.dropFirst(2), in: 0...30)) }
+        return part.hasSuffix("W") ? .workday(near: try number(part.dropLast(), in: range)) : nil
+    }
+
+    private func relativeWeekdays(_ part: Substring) throws(Problem) -> [RelativeDay]? {
+        if part == "L" { throw problem("\"L\" needs a day, such as FRIL for the last Friday of the month") }
+        let days: Substring
+        var ordinal: Int?
+        if let mark = part.firstIndex(of: "#") {
+            days = part[..<mark]
+            let rest = part[mark...].dropFirst()
+            if rest != "L", rest != "-1" { ordinal = try number(rest, in: 1...5) }
+        } else if part.hasSuffix("L") {
+            days = part.dropLast()
+        } else if part.hasPrefix("L") {
+            days = part.dropFirst()
+        } else {
+            return nil
+        }
+        var values = Values()
+        try addRange(days, to: &values)
+        return range.filter(values.contains).map { day in
+            ordinal.map { .nth($0, weekday: day % 7) } ?? .last(weekday: day % 7)
+        }
+    }
+
+    private func addRange(_ part: Substring, to values: inout Values) throws(Problem) {
+        let sides = part.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+        var step = 1
+        if sides.count == 2 {
+            guard let number = Int(sides[1]), 1...cycle ~= number else {
+                // Other implementations run `*/90` every 60 minutes, which is never what its author means.
+                let advice = Int(sides[1]) ?? 0 > cycle ? "; use schedule(every:) for a longer interval" : ""
+                throw problem("step \"\(sides[1].prefix(20))\" must be from 1 to \(cycle)\(advice)")
+            }
+            step = number
+            if step > range.upperBound { values.isExtended = true }
+        }
+        var (first, last) = (range.lowerBound, range.lowerBound + cycle - 1)
+        if sides[0] != "*", sides[0] != "?" || (self != .monthDay && self != .weekday) {
+            let ends = sides[0].split(separator: "-", maxSplits: 1, omittingEmptySubsequences: false)
+            first = try value(ends[0], &values)
+            last = ends.count == 2 ? try value(ends[1], &values) : sides.count == 2 ? max(first, last) : first
+        }
+        // A range can wrap around: FRI-MON, 22-2.
+        for distance in stride(
+            from: 0, through: last >= first ? last - first : last - first + cycle, by: step)
+        {
+            let value = first + distance
+            values.bits |= 1 << (value <= range.upperBound ? value : value - cycle)
+        }
+    }
+
+    private func value(_ text: Substring, _ values: inout Values) throws(Problem) -> Int {
+        guard text.count >= 3, let index = names.firstIndex(where: { $0.hasPrefix(text) }) else {
+            let named =
+                names.isEmpty ? "" : " or \(names[0].prefix(3)) to \(names[names.count - 1].prefix(3))"
+            return try number(text, in: range, alternative: named)
+        }
+        if text.count > 3 { values.isExtended = true }
+        return index + range.lowerBound
+    }
+
+    private func number(
+        _ text: Substring, in range: ClosedRange<Int>, alternative: String = ""
+    ) throws(Problem) -> Int {
+        guard text.utf8.allSatisfy({ 0x30...0x39 ~= $0 }), let number = Int(text), range ~= number else {
+            throw problem(
+                "\"\(text.prefix(20))\" must be from \(range.lowerBound) to \(range.upperBound)\(alternative)"
+            )
+        }
+        return number
+    }
+
+    private func problem(_ reason: String) -> Problem { Problem(reason: "in the \(name) field, \(reason)") }
+}

@@ -1,0 +1,101 @@
+import Foundation
+import Synchronization
+
+/// Finds time zones by name in the system's zone files, and caches them until `reload` sees a change.
+public final class ZoneDatabase: Sendable {
+    /// Searches the directory in `TZDIR`, then the usual system directories.
+    public static let system = ZoneDatabase(
+        directories: [ProcessInfo.processInfo.environment["TZDIR"] ?? ""].filter { !$0.isEmpty } + [
+            "/usr/share/zoneinfo", "/var/db/timezone/zoneinfo", "/usr/share/lib/zoneinfo", "/etc/zoneinfo",
+        ])
+
+    private struct Cache {
+        var directories: [String]
+        /// By lower-case name.
+        var zones: [String: (name: String, rules: any ZoneRules)] = [:]
+        var generation: UInt64 = 1
+    }
+
+    private static let nameBytesMax = 64
+    /// Several times the number of zones that exist.
+    private static let zonesMax = 4_096
+    /// Files in the zone directory that do not name a place, or whose meaning differs between machines.
+    private static let excluded: Set<String> = ["localtime", "posixrules", "factory", "posix", "right"]
+
+    private let cache: Mutex<Cache>
+
+    /// Creates a database that searches the directories in order.
+    public init(directories: [String]) { cache = Mutex(Cache(directories: directories)) }
+
+    /// Increases whenever the rules of a cached zone change.
+    public var generation: UInt64 { cache.withLock { $0.generation } }
+
+    /// Searches another directory before all others.
+    public func prepend(directory: String) { cache.withLock { $0.directories.insert(directory, at: 0) } }
+
+    /// Returns a `FixedOffset`, a `ZoneFile` or, as a last resort, a `FoundationZone`. Letter case is ignored.
+    public func rules(for name: String) -> (any ZoneRules)? {
+        if name == "UTC" { return FixedOffset(name) }
+        guard name.utf8.count <= Self.nameBytesMax else { return nil }
+        let key = name.lowercased()
+        let (cached, directories) = cache.withLock { ($0.zones[key]?.rules, $0.directories) }
+        if let cached { return cached }
+        if let fixed = FixedOffset(name) { return fixed }
+        var found: (any ZoneRules)? = Self.file(for: name, in: directories)
+        if found == nil { found = FoundationZone(name) }
+        guard let found else { return nil }
+        return cache.withLock { cache in
+            // Keep the first result, so that only `reload` changes the rules of a zone.
+            if let first = cache.zones[key] { return first.rules }
+            if cache.zones.count < Self.zonesMax { cache.zones[key] = (name, found) }
+            return found
+        }
+    }
+
+    /// Reads the files of all cached zones again. A zone whose file is missing or damaged keeps its rules.
+    public func reload() {
+        let (zones, directories) = cache.withLock { ($0.zones, $0.directories) }
+        for (key, zone) in zones {
+            guard let file = Self.file(for: zone.name, in: directories), file != zone.rules as? ZoneFile
+            else { continue }
+            cache.withLock { cache in
+                cache.zones[key] = (zone.name, file)
+                cache.generation += 1
+            }
+        }
+    }
+
+    private static func file(for name: String, in directories: [String]) -> ZoneFile? {
+        let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        // Without dots and empty parts, a name cannot refer to a path outside the directory.
+        let isPlain = parts.allSatisfy { part in
+            !part.isEmpty
+                && part.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "_+-".contains($0)) }
+        }
+        guard isPlain, !excluded.contains(parts[0].lowercased()) else { return nil }
+        for directory in directories {
+            guard let path = path(of: parts, in: directory), let handle = FileHandle(forReadingAtPath: path),
+                let data = try? handle.read(upToCount: ZoneFile.bytesMax),
+                let file = try? ZoneFile.decode(Array(data))
+            else { continue }
+            return file
+        }
+        return nil
+    }
+
+    private static func path(of parts: [String], in directory: String) -> String? {
+        var path = directory
+        for part in parts {
+            if FileManager.default.fileExists(atPath: "\(path)/\(part)") {
+                path += "/\(part)"
+                continue
+            }
+            let entries = (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? []
+            guard let entry = entries.first(where: { $0.lowercased() == part.lowercased() }) else {
+                return nil
+            }
+            path += "/\(entry)"
+        }
+        return path
+    }
+}

@@ -1,0 +1,61 @@
+import Foundation
+import ScheduleCore
+import Testing
+import TimeAndChance
+
+@Suite("Due times that were computed with other time zone rules")
+struct DueTimeCorrectionTests {
+    /// A time in January 2027, in UTC, such as `15T08:00`. Berlin is then at UTC+1.
+    private func time(_ text: String) throws -> Timestamp {
+        let date = try Date("2027-01-\(text):00Z", strategy: .iso8601)
+        return Timestamp(rawValue: UInt64(date.timeIntervalSince1970) * 1_000_000)
+    }
+
+    private func book(_ expression: String, due: String) throws -> ScheduleBook {
+        var book = ScheduleBook()
+        let rule = try ScheduleRule.cron(expression, timeZone: "Europe/Berlin")
+        _ = book.set(Schedule(name: "s", action: "a", input: [], rule: rule, next: try time(due)))
+        return book
+    }
+
+    @Test(
+        "The due time moves to the same local time under the current rules",
+        arguments: [
+            // The expression, the stored time, the current time, and the corrected time.
+            ["0 9 * * *", "15T08:00", "14T12:00", "15T08:00"],
+            ["0 9 * * *", "15T09:00", "14T12:00", "15T08:00"],
+            ["0 9 * * *", "15T07:00", "14T07:30", "15T08:00"],
+            // The corrected time has passed: the schedule fires late instead of skipping a day.
+            ["0 9 * * *", "15T09:00", "15T08:30", "15T08:00"],
+            ["0 9 * * *", "15T07:00", "15T07:00", "15T08:00"],
+            // The stored time is also an occurrence under the new rules, but not the first.
+            ["*/15 9-17 * * *", "15T09:00", "14T20:00", "15T08:00"],
+            ["*/15 9-17 * * *", "15T09:00", "15T08:45", "15T09:00"],
+            // An overdue time stays, so that missed times are still counted from it.
+            ["0 * * * *", "10T09:00", "15T08:30", "10T09:00"],
+            ["0 9 * * FRI", "16T08:00", "12T00:00", "15T08:00"],
+        ])
+    func corrected(_ row: [String]) throws {
+        var book = try book(row[0], due: row[1])
+        let changes = book.followZoneRules(at: try time(row[2]))
+        #expect(try book.timer == time(row[3]))
+        #expect(changes.count == (row[1] == row[3] ? 0 : 1))
+        #expect(book.followZoneRules(at: try time(row[2])).isEmpty)
+    }
+
+    @Test("A correction never repeats a time that has fired")
+    func noRepetition() throws {
+        var book = try book("0 9,11 * * *", due: "15T08:00")
+        guard case .fire(let firing, _) = book.next(at: try time("15T08:00")) else {
+            Issue.record("the schedule is due")
+            return
+        }
+        _ = book.end(firing, .completed(output: nil), at: firing.due)
+        var schedule = try #require(book.schedules["s"])
+        schedule.next = try time("15T09:00")
+        _ = book.cancel("s")
+        _ = book.set(schedule)
+        _ = book.followZoneRules(at: try time("15T08:10"))
+        #expect(try book.timer == time("15T10:00"))
+    }
+}
