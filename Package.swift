@@ -27,9 +27,10 @@ let house: [SwiftSetting] = [
 /// What all but the lowest floors speak.
 let common: [Target.Dependency] = ["Identifiers", "ByteCoding", "TimeAndChance"]
 
-func library(_ name: String, pkgConfig: String, package: String) -> Target {
+func library(_ name: String, pkgConfig: String, apt: String, brew: String) -> Target {
     .systemLibrary(
-        name: name, path: "Sources/Base/\(name)", pkgConfig: pkgConfig, providers: [.apt([package])])
+        name: name, path: "Sources/Base/\(name)", pkgConfig: pkgConfig,
+        providers: [.apt([apt]), .brew([brew])])
 }
 
 /// What C does better, in the folder `Base` unless another is named.
@@ -106,7 +107,7 @@ func tests(_ name: String, in folder: String, _ uses: [Target.Dependency] = []) 
 
 let package = Package(
     name: "apus",
-    platforms: [.macOS(.v15)],
+    platforms: [.macOS(.v26), .iOS(.v26)],
     products: [
         .library(name: "Apus", targets: ["Apus"]),
         .library(name: "ApusNode", targets: ["ApusNode"]),
@@ -135,9 +136,9 @@ let package = Package(
     ],
     targets: [
         // Base: what everything else speaks and stands on
-        library("CSQLite", pkgConfig: "sqlite3", package: "libsqlite3-dev"),
-        library("CLibUV", pkgConfig: "libuv", package: "libuv1-dev"),
-        library("COpenSSL", pkgConfig: "openssl", package: "libssl-dev"),
+        library("CSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev", brew: "sqlite"),
+        library("CLibUV", pkgConfig: "libuv", apt: "libuv1-dev", brew: "libuv"),
+        library("COpenSSL", pkgConfig: "openssl", apt: "libssl-dev", brew: "openssl@3"),
         inC("CAllocator"),
         inC("CChecksum"),
         inC("CGuests"),
