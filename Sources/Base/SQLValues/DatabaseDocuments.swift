@@ -14,12 +14,14 @@ public enum DatabaseDocuments {
         }
     }
 
-    /// What a query has found, or what has changed.
+    /// The rows that a request returned, and the number of rows that it changed.
     public struct Result: Codable, Sendable {
         public var columns: [String]?
         public var rows: [[SQLValue]]?
         public var changedRows: Int?
         public var lastRowId: Int64?
+        /// The results of earlier statements of a script, if they returned rows with other columns.
+        public var earlier: [Result]?
 
         public init(_ rows: [SQLRow]) {
             columns = rows.first?.columns ?? []
@@ -28,6 +30,21 @@ public enum DatabaseDocuments {
 
         public init(_ result: StatementResult) {
             (changedRows, lastRowId) = (result.changedRows, result.lastRowID)
+        }
+
+        /// A result without columns, rows or changes.
+        package init() {}
+
+        /// Starts the rows of the next statement. Consecutive statements with the same columns share a table.
+        package mutating func beginRows(columns: [String]) {
+            guard columns != self.columns else { return }
+            if rows?.isEmpty == false {
+                var finished = Result()
+                (finished.columns, finished.rows) = (self.columns, rows)
+                if earlier == nil { earlier = [] }
+                earlier?.append(finished)
+            }
+            (self.columns, rows) = (columns, [])
         }
     }
 
@@ -72,7 +89,14 @@ public enum DatabaseDocuments {
     /// Asks for a piece.
     public struct Place: Codable, Sendable {
         public var offset: Int
-        public init(offset: Int) { self.offset = offset }
+        /// Asks the node to keep the current version readable while the actor continues to write.
+        public var snapshot: Bool?
+        /// The version of the earlier pieces. If the node no longer has it, it returns the current version.
+        public var version: String?
+
+        public init(offset: Int, snapshot: Bool? = nil, version: String? = nil) {
+            (self.offset, self.snapshot, self.version) = (offset, snapshot, version)
+        }
     }
 
     /// How much of the file has come.
@@ -116,6 +140,29 @@ extension SQLValue: Codable {
         case .real(let value): try container.encode(value)
         case .text(let value): try container.encode(value)
         case .blob(let value): try container.encode(Blob(base64: Data(value)))
+        }
+    }
+}
+
+extension SQLValue {
+    /// Converts the text of a JSON number, keeping the distinction between `2` and `2.0` that `JSONDecoder`
+    /// loses. Returns nil for an integer outside the 64-bit range and for text that is not a number.
+    package init?(jsonNumber bytes: some Collection<UInt8>) {
+        let text = String(decoding: bytes, as: UTF8.self)
+        if bytes.contains(where: { $0 == UInt8(ascii: ".") || $0 | 0x20 == UInt8(ascii: "e") }) {
+            guard let number = Double(text) else { return nil }
+            self = .real(number)
+        } else {
+            guard let number = Int64(text) else { return nil }
+            self = .integer(number)
+        }
+    }
+
+    /// Whether the value is an INTEGER or a REAL.
+    package var isNumber: Bool {
+        switch self {
+        case .integer, .real: true
+        case .null, .text, .blob: false
         }
     }
 }

@@ -8,6 +8,8 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
     public private(set) var parameters: [SQLValue]
     /// Why a value cannot be stored. An interpolation cannot throw, so the statement does when it is used.
     package private(set) var problem: String?
+    /// Interpolated collections that are still bound as JSON.
+    private var collections: [BoundCollection] = []
 
     /// A text that is not known when the program is written, such as one that an operator types.
     public init(text: String, parameters: [SQLValue] = []) {
@@ -17,7 +19,41 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
 
     public init(stringLiteral value: String) { self.init(text: value) }
 
-    public init(stringInterpolation interpolation: StringInterpolation) { self = interpolation.sql }
+    public init(stringInterpolation interpolation: StringInterpolation) {
+        self = interpolation.sql
+        guard !collections.isEmpty else { return }
+        let expansion = InListExpansion(of: self, collections)
+        text = String(decoding: expansion.text, as: UTF8.self)
+        parameters = expansion.parameters
+        collections = expansion.remaining
+        problem = problem ?? expansion.problem
+    }
+
+    private mutating func bind<Value: Encodable>(_ value: Value) {
+        do {
+            let (stored, document) = try SQLValue.encode(value)
+            var collection: BoundCollection?
+            switch stored {
+            case .text(let json): collection = document.flatMap { BoundCollection($0, json: json) }
+            case .blob where value is [UInt8]: collection = BoundCollection(.bytes)
+            default: break
+            }
+            if let collection { append(collection) }
+            parameters.append(stored)
+        } catch {
+            parameters.append(.null)
+            problem = problem ?? SQLValue.explain(error)
+        }
+        text += "?"
+    }
+
+    /// Adds a collection whose position is relative to the current end of the statement.
+    private mutating func append(_ collection: BoundCollection) {
+        var moved = collection
+        moved.offset += text.utf8.count
+        moved.parameter += parameters.count
+        collections.append(moved)
+    }
 
     /// Collects the pieces of a literal.
     public struct StringInterpolation: StringInterpolationProtocol {
@@ -31,13 +67,14 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
         public mutating func appendLiteral(_ literal: String) { sql.text += literal }
 
         /// Binds a value: numbers, text, `Data`, `Date`, `UUID`, `Decimal`, enumerations with raw values, and
-        /// any other `Encodable` value as JSON. Nil is NULL.
-        public mutating func appendInterpolation<Value: Encodable>(_ value: Value) {
-            sql.text += "?"
-            do { sql.parameters.append(try SQLValue(encoding: value)) } catch {
-                sql.parameters.append(.null)
-                sql.problem = sql.problem ?? SQLValue.explain(error)
-            }
+        /// any other `Encodable` value as JSON.
+        ///
+        /// In an `IN` list, as in `id IN (\(ids))`, a collection is expanded into its elements.
+        public mutating func appendInterpolation<Value: Encodable>(_ value: Value) { sql.bind(value) }
+
+        /// Binds a value, or NULL for nil.
+        public mutating func appendInterpolation<Value: Encodable>(_ value: Value?) {
+            if let value { sql.bind(value) } else { appendInterpolation(SQLValue.null) }
         }
 
         /// Binds a value that was read before.
@@ -48,6 +85,7 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
 
         /// Adds a piece of SQL with its own values, such as a condition that several statements share.
         public mutating func appendInterpolation(_ piece: SQL) {
+            for collection in piece.collections { sql.append(collection) }
             sql.text += piece.text
             sql.parameters += piece.parameters
             sql.problem = sql.problem ?? piece.problem

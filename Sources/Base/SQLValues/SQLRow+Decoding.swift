@@ -2,7 +2,53 @@ extension SQLRow {
     /// The row as a value: a single one from one column, or a type with a property for each column it wants.
     func decode<Row: Decodable>(_ type: Row.Type) throws -> Row {
         if type is any SQLScalar.Type { return try onlyValue(as: type) }
-        return try Row(from: RowDecoder(row: self))
+        let use = ColumnUse()
+        let fromColumns = Result { try Row(from: RowDecoder(row: self, use: use)) }
+        guard use.isKeyed else { return try fromColumns.get() }
+        if values.count == 1, case .text(let json) = values[0], try isDocument(json, for: type, use) {
+            do { return try onlyValue(as: type) } catch {
+                // A dictionary can also hold the row itself, with the JSON as its one value.
+                guard use.isFound, let row = try? fromColumns.get() else { throw error }
+                return row
+            }
+        }
+        // Otherwise a type whose properties are all optional would be returned with every property nil.
+        if !use.isFound, !use.missing.isEmpty, case .success = fromColumns {
+            let text = "no column matches a property of \(type); the columns are \(quotedColumns)"
+            throw DecodingError.typeMismatch(type, .init(codingPath: [], debugDescription: text))
+        }
+        return try fromColumns.get()
+    }
+
+    /// Whether the row's only column contains the whole value as JSON, rather than one of its properties.
+    private func isDocument(_ json: String, for type: any Any.Type, _ use: ColumnUse) throws -> Bool {
+        guard json.utf8.first(where: { $0 > 0x20 }) == UInt8(ascii: "{"), type != [String: SQLValue].self
+        else { return false }
+        if !use.isFound || use.isEnumerated { return true }
+        // The column has the name of a property. The JSON may belong to that property or to the whole value.
+        guard !use.missing.isEmpty,
+            let members = try? SQLValue.decodeDocument([String: AnyMember].self, from: json).keys,
+            members.contains(where: use.missing.contains),
+            members.allSatisfy({ use.missing.contains($0) || $0 == columns[0] })
+        else { return false }
+        let text = """
+            the column \(quotedColumns) could be a property of \(type) or the whole value as JSON; rename it \
+            with AS to decode the whole value, or select the other properties too
+            """
+        throw DecodingError.typeMismatch(type, .init(codingPath: [], debugDescription: text))
+    }
+
+    fileprivate var quotedColumns: String { columns.map { "\"\($0)\"" }.joined(separator: ", ") }
+
+    /// The column for a property: the one with its name, or else one such as `created_at` for `createdAt`.
+    fileprivate func value(forProperty name: String) -> SQLValue? {
+        if let value = self[name] { return value }
+        func folded(_ name: String) -> some Sequence<UInt8> {
+            name.utf8.lazy.filter { $0 != UInt8(ascii: "_") }.map {
+                (0x41...0x5A).contains($0) ? $0 | 0x20 : $0
+            }
+        }
+        return columns.firstIndex { folded($0).elementsEqual(folded(name)) }.map { values[$0] }
     }
 
     fileprivate func onlyValue<Value: Decodable>(as type: Value.Type) throws -> Value {
@@ -12,6 +58,22 @@ extension SQLRow {
         }
         return try values[0].decode(type, path: [ColumnKey(stringValue: columns[0])])
     }
+}
+
+/// Records how a type's decoder used the columns of a row.
+private final class ColumnUse {
+    var isKeyed = false
+    /// Whether it listed the columns, as a dictionary does.
+    var isEnumerated = false
+    /// Whether any column matched a property.
+    var isFound = false
+    /// Properties without a column.
+    var missing: [String] = []
+}
+
+/// Accepts any JSON value, so that the member names of an object can be read.
+private struct AnyMember: Decodable {
+    init(from decoder: any Decoder) {}
 }
 
 private struct ColumnKey: CodingKey {
@@ -24,11 +86,13 @@ private struct ColumnKey: CodingKey {
 
 private struct RowDecoder: Decoder, SingleValueDecodingContainer {
     let row: SQLRow
+    let use: ColumnUse
     var codingPath: [any CodingKey] { [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedDecodingContainer<Key> {
-        KeyedDecodingContainer(Columns(row: row))
+        use.isKeyed = true
+        return KeyedDecodingContainer(Columns(row: row, use: use))
     }
 
     func unkeyedContainer() throws -> any UnkeyedDecodingContainer {
@@ -54,23 +118,33 @@ private struct JSONList: Decodable {
 
 private struct Columns<Key: CodingKey>: KeyedDecodingContainerProtocol {
     let row: SQLRow
+    let use: ColumnUse
     var codingPath: [any CodingKey] { [] }
-    var allKeys: [Key] { row.columns.compactMap { Key(stringValue: $0) } }
+
+    var allKeys: [Key] {
+        use.isEnumerated = true
+        return row.columns.compactMap { Key(stringValue: $0) }
+    }
+
+    private func find(_ key: Key) -> SQLValue? {
+        let value = row.value(forProperty: key.stringValue)
+        if value == nil { use.missing.append(key.stringValue) } else { use.isFound = true }
+        return value
+    }
 
     private func value(_ key: Key) throws -> SQLValue {
-        if let value = row[key.stringValue] { return value }
-        let names = row.columns.map { "\"\($0)\"" }.joined(separator: ", ")
-        let text = "the result has no column \"\(key.stringValue)\"; its columns are \(names)"
+        if let value = find(key) { return value }
+        let text = "the result has no column \"\(key.stringValue)\"; its columns are \(row.quotedColumns)"
         throw DecodingError.keyNotFound(key, .init(codingPath: [], debugDescription: text))
     }
 
-    func contains(_ key: Key) -> Bool { row[key.stringValue] != nil }
+    func contains(_ key: Key) -> Bool { find(key) != nil }
     func decodeNil(forKey key: Key) throws -> Bool { try value(key) == .null }
     func decode<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value {
         try value(key).decode(type, path: [key])
     }
 
-    func superDecoder() -> any Decoder { RowDecoder(row: row) }
+    func superDecoder() -> any Decoder { RowDecoder(row: row, use: use) }
     func superDecoder(forKey key: Key) throws -> any Decoder { ScalarDecoder(try value(key), path: [key]) }
 
     // Fields within a column are JSON, whose type `decode` is asked for.

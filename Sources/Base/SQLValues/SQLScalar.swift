@@ -40,14 +40,24 @@ extension SQLScalar where Self: BinaryFloatingPoint {
 
     init?(_ value: SQLValue) {
         switch value {
-        case .integer(let number): self.init(number)
-        case .real(let number): self.init(number)
+        case .integer(let number): self.init(exactly: number)
+        case .real(let number):
+            // Rounding to the nearest `Float` is expected. Overflow and underflow are not.
+            let rounded = Self(number)
+            guard rounded.isFinite == number.isFinite, rounded.isZero == number.isZero else { return nil }
+            self = rounded
         default: return nil
         }
     }
 }
 extension Double: SQLScalar {}
 extension Float: SQLScalar {}
+
+extension SQLValue: SQLScalar {
+    var sqlValue: SQLValue? { self }
+
+    init?(_ value: SQLValue) { self = value }
+}
 
 extension Bool: SQLScalar {
     var sqlValue: SQLValue? { .integer(self ? 1 : 0) }
@@ -116,14 +126,53 @@ extension Decimal: SQLScalar {
         switch value {
         case .integer(let number): self.init(number)
         // The shortest text that means the number, and not its binary fraction.
-        case .real(let number): self.init(string: "\(number)")
-        case .text(let text):
-            guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) || "+-.eE".utf8.contains($0) }) else {
-                return nil
-            }
-            self.init(string: text)
+        case .real(let number): self.init(exactText: "\(number)")
+        case .text(let text): self.init(exactText: text)
         default: return nil
         }
+    }
+
+    /// `init(string:)` stops at the first character that it cannot use, and drops digits beyond its
+    /// precision.
+    private init?(exactText text: String) {
+        guard let wanted = DecimalDigits(text), let value = Decimal(string: wanted.text),
+            DecimalDigits(value.description) == wanted
+        else { return nil }
+        self = value
+    }
+}
+
+/// A decimal number in a normal form, so that two spellings of it compare equal.
+private struct DecimalDigits: Equatable {
+    private var isNegative = false
+    /// Without leading and trailing zeros; empty for zero.
+    private var digits: [UInt8] = []
+    private var exponent = 0
+
+    var text: String {
+        digits.isEmpty
+            ? "0" : "\(isNegative ? "-" : "")\(String(decoding: digits, as: UTF8.self))e\(exponent)"
+    }
+
+    init?(_ text: String) {
+        let parts = Array(text.utf8).split(maxSplits: 1, omittingEmptySubsequences: false) {
+            $0 | 0x20 == 0x65
+        }
+        guard let power = parts.count == 1 ? 0 : Int16(String(decoding: parts[1], as: UTF8.self)) else {
+            return nil
+        }
+        var mantissa = parts[0]
+        let hasMinus = mantissa.first == UInt8(ascii: "-")
+        if hasMinus || mantissa.first == UInt8(ascii: "+") { mantissa.removeFirst() }
+        let halves = mantissa.split(
+            separator: UInt8(ascii: "."), maxSplits: 1, omittingEmptySubsequences: false)
+        let all = Array(halves.joined())
+        guard !all.isEmpty, all.allSatisfy({ (0x30...0x39).contains($0) }) else { return nil }
+        guard let first = all.firstIndex(where: { $0 != 0x30 }),
+            let last = all.lastIndex(where: { $0 != 0x30 })
+        else { return }
+        (isNegative, digits) = (hasMinus, Array(all[first...last]))
+        exponent = Int(power) + halves[0].count - 1 - last
     }
 }
 
@@ -133,8 +182,10 @@ extension Date: SQLScalar {
 
     init?(_ value: SQLValue) {
         switch value {
-        case .integer(let seconds): self.init(timeIntervalSince1970: Double(seconds))
-        case .real(let seconds): self.init(timeIntervalSince1970: seconds)
+        case .integer(let seconds): self.init(.real(Double(seconds)))
+        case .real(let seconds):
+            guard SQLDate.ambiguity(ofUnixTime: seconds) == nil else { return nil }
+            self.init(timeIntervalSince1970: seconds)
         case .text(let text):
             guard let date = SQLDate.date(from: text) else { return nil }
             self = date

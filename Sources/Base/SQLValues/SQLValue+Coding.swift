@@ -29,28 +29,28 @@ extension SQLValue {
     }()
 
     /// What is stored for a value: one of SQLite's types if the value is a single one, else JSON as text.
-    init<Value: Encodable>(encoding value: Value) throws {
+    init<Value: Encodable>(encoding value: Value) throws { self = try Self.encode(value).stored }
+
+    /// - Returns: the stored value and, if it is JSON, the encoded value without optionals and other
+    ///   wrappers.
+    static func encode<Value: Encodable>(
+        _ value: Value
+    ) throws -> (stored: SQLValue, document: (any Encodable)?) {
         // Types are compared first, because looking for a protocol costs more than all the rest.
-        if Value.self == Int.self, let number = value as? Int {
-            self = .integer(Int64(number))
-            return
-        }
-        if Value.self == String.self, let text = value as? String {
-            self = .text(text)
-            return
-        }
+        if Value.self == Int.self, let number = value as? Int { return (.integer(Int64(number)), nil) }
+        if Value.self == String.self, let text = value as? String { return (.text(text), nil) }
         if let scalar = value as? any SQLScalar {
-            guard let stored = scalar.sqlValue else { throw Self.unstorable(value) }
-            self = stored
-            return
+            guard let stored = scalar.sqlValue else { throw unstorable(value) }
+            return (stored, nil)
         }
         let encoder = ScalarEncoder()
         do { try value.encode(to: encoder) } catch { if !encoder.isDocument { throw error } }
-        if encoder.isDocument {
-            self = .text(String(decoding: try Self.documents.encode(value), as: UTF8.self))
-        } else {
-            self = encoder.value
-        }
+        guard encoder.isDocument else { return (encoder.value, encoder.document) }
+        return (.text(String(decoding: try documents.encode(value), as: UTF8.self)), value)
+    }
+
+    static func decodeDocument<Value: Decodable>(_ type: Value.Type, from json: String) throws -> Value {
+        try documentDecoder.decode(type, from: Data(json.utf8))
     }
 
     /// The value as a type that one column can hold.
@@ -70,13 +70,16 @@ extension SQLValue {
         do { return try Value(from: decoder) } catch {
             guard decoder.isDocument else { throw error }
             guard case .text(let text) = self else { throw mismatch(type, path) }
-            return try Self.documentDecoder.decode(type, from: Data(text.utf8))
+            return try Self.decodeDocument(type, from: text)
         }
     }
 
     func mismatch(_ type: any Any.Type, _ path: [any CodingKey]) -> DecodingError {
         let place = path.first.map { "the column \"\($0.stringValue)\"" } ?? "the column"
-        let text = "\(place) contains \(typeName), which cannot be decoded as \(type)"
+        var text = "\(place) contains \(typeName), which cannot be decoded as \(type)"
+        if type == Date.self, let number = Double(self), let reason = SQLDate.ambiguity(ofUnixTime: number) {
+            text += ": \(reason)"
+        }
         return .typeMismatch(type, .init(codingPath: path, debugDescription: text))
     }
 

@@ -7,6 +7,8 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
     let userInfo: [CodingUserInfoKey: Any] = [:]
     private(set) var value = SQLValue.null
     private(set) var isDocument = false
+    /// The wrapped value, if the single value was itself stored as JSON.
+    private(set) var document: (any Encodable)?
 
     func singleValueContainer() -> any SingleValueEncodingContainer { self }
 
@@ -21,7 +23,9 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
     }
 
     func encodeNil() { value = .null }
-    func encode<Value: Encodable>(_ value: Value) throws { self.value = try SQLValue(encoding: value) }
+    func encode<Value: Encodable>(_ value: Value) throws {
+        (self.value, document) = try SQLValue.encode(value)
+    }
 
     /// Ends the encoding at the first field.
     private struct Fields<Key: CodingKey>: KeyedEncodingContainerProtocol {
