@@ -127,6 +127,7 @@ final class HTTPExchange {
         guard !bytes.isEmpty else { return nil }
         do throws(JSONError) {
             let place = try JSONScanner.validate(bytes.span)
+            if let duplicate = DuplicateMembers.first(in: bytes.span) { throw duplicate }
             return place.count == bytes.count
                 ? Payload(bytes) : JSONSlice(place: place).payload(in: bytes.span)
         } catch { throw .validation("the body is \(TypedText.explain(error, in: bytes))", field: field) }

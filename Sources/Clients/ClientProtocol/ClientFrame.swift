@@ -88,6 +88,12 @@ extension ClientFrame {
         switch type {
         case "call", "send", "request", "create", "get", "history", "destroy":
             let id = try envelope.integer(.id, bytes)
+            if let value = envelope[.input] ?? envelope[.body],
+                var duplicate = DuplicateMembers.first(in: bytes.extracting(value.place))
+            {
+                duplicate.offset += value.place.lowerBound
+                throw .malformed(duplicate)
+            }
             return .request(id: id, try RequestFrame(type: type, envelope, bytes))
         case "hello":
             return .hello(

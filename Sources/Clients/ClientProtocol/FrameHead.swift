@@ -19,10 +19,12 @@ struct FrameHead {
 }
 
 extension ClientFrame {
-    /// The answer to a message that nests too deep; nil if it is not known which request it was, or if the
-    /// fault is another one.
+    /// The response to a request whose value nests too deeply or has a duplicate member; nil for other
+    /// faults, and if the request cannot be identified.
     public static func refusal(of bytes: [UInt8], _ error: FrameError) -> ServerFrame? {
-        guard case .malformed(let fault) = error, fault.reason == .tooDeep else { return nil }
+        guard case .malformed(let fault) = error else { return nil }
+        let isInValue = fault.reason == .duplicateMember && (try? Envelope(bytes.span)) != nil
+        guard fault.reason == .tooDeep || isInValue else { return nil }
         let head = FrameHead(bytes.span)
         guard let id = head.id, let type = head.type,
             ["call", "send", "request", "create"].contains(type)

@@ -1,0 +1,72 @@
+/// Finds JSON objects that have a member twice. Foundation uses the first value and most other parsers use
+/// the last, so a proxy and an actor could read different requests from the same bytes.
+package enum DuplicateMembers {
+    /// Names are compared pairwise up to this many members, which needs no allocation for each object.
+    private static let pairwiseMax = 16
+
+    /// Returns an error for the first repeated member of well-formed JSON, at any depth.
+    package static func first(in json: borrowing Span<UInt8>) -> JSONError? {
+        // The names of all open objects, and the index at which each object's names start.
+        var (names, starts) = ([Range<Int>](), [Int]())
+        var index = 0
+        while index < json.count {
+            switch json[index] {
+            case UInt8(ascii: "\""):
+                let start = index + 1
+                index = start
+                while index < json.count, json[index] != UInt8(ascii: "\"") {
+                    index += json[index] == UInt8(ascii: "\\") ? 2 : 1
+                }
+                var next = index + 1
+                JSONScanner.skipSpace(json, &next)
+                if JSONScanner.byte(json, next) == UInt8(ascii: ":") { names.append(start..<index) }
+            case UInt8(ascii: "{"): starts.append(names.count)
+            case UInt8(ascii: "}"):
+                let start = starts.popLast() ?? 0
+                if let name = repeated(among: names[start...], in: json) {
+                    return JSONError(reason: .duplicateMember, offset: name.lowerBound)
+                }
+                names.removeLast(names.count - start)
+            default: break
+            }
+            index += 1
+        }
+        return nil
+    }
+
+    private static func repeated(
+        among names: ArraySlice<Range<Int>>, in json: borrowing Span<UInt8>
+    ) -> Range<Int>? {
+        guard names.count > 1 else { return nil }
+        var isPlain = names.count <= pairwiseMax
+        for name in names where isPlain {
+            for index in name where json[index] == UInt8(ascii: "\\") || json[index] >= 0x80 {
+                isPlain = false
+            }
+        }
+        guard isPlain else {
+            // Swift's dictionaries also merge names that differ only in their Unicode normalization.
+            var seen = Set<String>(minimumCapacity: names.count)
+            for name in names {
+                if let text = JSONSlice.text(of: name, in: json), !seen.insert(text).inserted { return name }
+            }
+            return nil
+        }
+        for later in names.indices {
+            for earlier in names.startIndex..<later where isEqual(names[earlier], names[later], in: json) {
+                return names[later]
+            }
+        }
+        return nil
+    }
+
+    private static func isEqual(
+        _ one: Range<Int>, _ other: Range<Int>, in json: borrowing Span<UInt8>
+    ) -> Bool {
+        guard one.count == other.count else { return false }
+        for offset in 0..<one.count where json[one.lowerBound + offset] != json[other.lowerBound + offset] {
+            return false
+        }
+        return true
+    }
+}
