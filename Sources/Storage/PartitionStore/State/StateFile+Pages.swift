@@ -17,15 +17,29 @@ extension StateFile {
     /// Makes items of what was changed in an actor's database.
     /// - Throws: `.damaged` if a change does not fit the pages that are here.
     func withPages(_ change: TurnCoalescer.Change) throws(StoreError) -> TurnCoalescer.Change {
-        guard !change.databaseChanges.isEmpty else { return change }
-        var whole = change
+        guard !change.pageOperations.isEmpty else { return change }
+        var (whole, pending) = (change, change.pageOperations[...])
+        whole.pageOperations = []
         do {
-            let operations = try PageItems.operations(for: change.databaseChanges) { [self] id in
-                let key = TurnCoalescer.ItemKey(space: ItemSpace.page.rawValue, id: id)
-                let isGone = change.created != nil || change.ranges.contains { $0.contains(key) }
-                return isGone ? nil : try item(id, of: change.id, space: .page)
+            while let next = pending.first {
+                var changes: [[UInt8]] = []
+                while case .changeDatabase(let bytes)? = pending.first {
+                    changes.append(bytes)
+                    pending.removeFirst()
+                }
+                guard !changes.isEmpty else {
+                    whole.add(next)
+                    pending.removeFirst()
+                    continue
+                }
+                let operations = try PageItems.operations(for: changes) { [self, whole] id in
+                    let key = TurnCoalescer.ItemKey(space: ItemSpace.page.rawValue, id: id)
+                    if let written = whole.items[key] { return written }
+                    let isGone = whole.created != nil || whole.ranges.contains { $0.contains(key) }
+                    return isGone ? nil : try item(id, of: whole.id, space: .page)
+                }
+                for operation in operations { whole.add(operation) }
             }
-            for operation in operations { whole.add(operation) }
         } catch let error as StoreError {
             throw error
         } catch {

@@ -41,8 +41,9 @@ struct TurnCoalescer {
         var ranges: [ItemRange] = []
         /// Inner nil: delete.
         var items: [ItemKey: [UInt8]?] = [:]
-        /// Encoded changes of the actor's database, in order. `StateFile` makes items of them.
-        var databaseChanges: [[UInt8]] = []
+        /// Changes of the actor's database, and the operations on its pages that follow one, in order. They
+        /// depend on stored pages, so `StateFile` turns them into items.
+        var pageOperations: [TurnOperation] = []
 
         init(id: ActorID) { self.id = id }
     }
@@ -87,6 +88,9 @@ extension TurnCoalescer.Change {
         switch operation {
         case .create, .ofPartition:
             break
+        case .put(.page, _, _) where !pageOperations.isEmpty, .delete(.page, _) where !pageOperations.isEmpty,
+            .deleteRange(.page, _, _) where !pageOperations.isEmpty, .changeDatabase:
+            pageOperations.append(operation)
         case .set(.state, let value):
             state = value
         case .set(.run, let value):
@@ -107,10 +111,6 @@ extension TurnCoalescer.Change {
             let covered = items.keys.filter { range.contains($0) }
             for key in covered { items[key] = nil }
             if created == nil { ranges.append(range) }
-            // An actor that ends loses its whole database.
-            if space == .page { databaseChanges = [] }
-        case .changeDatabase(let change):
-            databaseChanges.append(change)
         case .destroy:
             let end = (id: id, created: created)
             self = TurnCoalescer.Change(id: end.id)
