@@ -32,6 +32,9 @@ public struct HostSettings: Sendable {
     public var tunesAllocator = true
     /// How long changes of an observed actor gather after some were told.
     package var observingPause: Duration = .milliseconds(100)
+    /// The database pages in each record of a large migration or import. A change that is more than eight
+    /// times as large spans several records.
+    package var stagedPagesPerRecord = 256
     /// The shards have no threads: whoever made the host calls `ActorHost.step`, on one thread, and what is
     /// left to chance follows from this seed.
     package var steppedSeed: UInt64?

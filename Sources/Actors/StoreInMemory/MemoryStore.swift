@@ -196,6 +196,16 @@ package final class MemoryStore: HostStore {
         }
     }
 
+    package func item(
+        _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) -> [UInt8]? {
+        live.withLock { live in
+            actor == .partition
+                ? live.tables.own[partition]?[space]?[id]
+                : live.tables.rows[partition]?[actor]?.items[space]?[id]
+        }
+    }
+
     package func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
         let rows = live.withLock { $0.tables.rows[partition] ?? [:] }
         return rows.values.compactMap { row in

@@ -1,8 +1,12 @@
+#define _GNU_SOURCE
 #include "capture.h"
 
+#include <errno.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 enum { PAGE = APUS_CAPTURE_PAGE_BYTES };
 
@@ -11,11 +15,16 @@ struct apus_capture {
     sqlite3_vfs vfs;
     apus_capture_calls calls;
     char name[40];
+    char *scratch_directory;
+    int scratch_error;
 };
 
 typedef struct {
     sqlite3_file base;
     const apus_capture_calls *calls;
+    /// Only for scratch files.
+    apus_capture *capture;
+    int descriptor;
 } capture_file;
 
 static const apus_capture_calls *calls_of(sqlite3_file *file) { return ((capture_file *)file)->calls; }
@@ -110,13 +119,77 @@ static const sqlite3_io_methods methods = {
     .xDeviceCharacteristics = file_characteristics,
 };
 
+static int descriptor_of(sqlite3_file *file) { return ((capture_file *)file)->descriptor; }
+
+/// Remembers an `errno` value, and turns it into a result code of SQLite.
+static int scratch_result(sqlite3_file *file, int error) {
+    apus_capture *capture = ((capture_file *)file)->capture;
+    if (capture->scratch_error == 0) capture->scratch_error = error;
+    return error == 0 ? SQLITE_OK : SQLITE_IOERR;
+}
+
+static int scratch_close(sqlite3_file *file) {
+    apus_scratch_close(descriptor_of(file));
+    return SQLITE_OK;
+}
+
+static int scratch_read(sqlite3_file *file, void *bytes, int count, sqlite3_int64 offset) {
+    int is_short = 0;
+    int error = apus_scratch_read(descriptor_of(file), bytes, (size_t)count, offset, &is_short);
+    return error == 0 && is_short ? SQLITE_IOERR_SHORT_READ : scratch_result(file, error);
+}
+
+static int scratch_write(sqlite3_file *file, const void *bytes, int count, sqlite3_int64 offset) {
+    return scratch_result(file, apus_scratch_write(descriptor_of(file), bytes, (size_t)count, offset));
+}
+
+static int scratch_truncate(sqlite3_file *file, sqlite3_int64 size) {
+    return scratch_result(file, ftruncate(descriptor_of(file), size) == 0 ? 0 : errno);
+}
+
+static int scratch_size(sqlite3_file *file, sqlite3_int64 *size) {
+    struct stat status;
+    if (fstat(descriptor_of(file), &status) != 0) return scratch_result(file, errno);
+    *size = status.st_size;
+    return SQLITE_OK;
+}
+
+static int scratch_control(sqlite3_file *file, int operation, void *argument) {
+    (void)file, (void)operation, (void)argument;
+    return SQLITE_NOTFOUND;
+}
+
+static const sqlite3_io_methods scratch_methods = {
+    .iVersion = 1,
+    .xClose = scratch_close,
+    .xRead = scratch_read,
+    .xWrite = scratch_write,
+    .xTruncate = scratch_truncate,
+    .xSync = file_sync,
+    .xFileSize = scratch_size,
+    .xLock = file_lock,
+    .xUnlock = file_lock,
+    .xCheckReservedLock = file_is_reserved,
+    .xFileControl = scratch_control,
+    .xSectorSize = file_sector,
+    .xDeviceCharacteristics = file_characteristics,
+};
+
 static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags, int *out_flags) {
     (void)name;
     file->pMethods = NULL;
-    // Journals and temporary tables are in memory; what would make a file is refused.
-    if (!(flags & SQLITE_OPEN_MAIN_DB)) return SQLITE_CANTOPEN;
-    ((capture_file *)file)->calls = &((apus_capture *)vfs)->calls;
-    file->pMethods = &methods;
+    apus_capture *capture = (apus_capture *)vfs;
+    capture_file *opened = (capture_file *)file;
+    opened->calls = &capture->calls;
+    opened->capture = capture;
+    if (flags & SQLITE_OPEN_MAIN_DB) {
+        file->pMethods = &methods;
+    } else {
+        if (!capture->scratch_directory) return SQLITE_CANTOPEN;
+        int error = apus_scratch_open(capture->scratch_directory, &opened->descriptor);
+        if (error != 0) return scratch_result(file, error);
+        file->pMethods = &scratch_methods;
+    }
     if (out_flags) *out_flags = flags;
     return SQLITE_OK;
 }
@@ -176,11 +249,26 @@ static const char settings[] =
     "PRAGMA synchronous=OFF; PRAGMA cache_spill=OFF; PRAGMA temp_store=MEMORY; PRAGMA secure_delete=OFF;"
     "PRAGMA mmap_size=0;";
 
+/// The cache size also bounds the memory that one sort uses.
+static const char scratch_settings[] =
+    "PRAGMA journal_mode=TRUNCATE; PRAGMA cache_size=-16384; PRAGMA cache_spill=ON; PRAGMA temp_store=FILE;";
+
+/// Added in SQLite 3.38. The weak declaration lets one program build and run with 3.37 too.
+extern int sqlite3_error_offset(sqlite3 *database) __attribute__((weak));
+
+int apus_capture_error_offset(sqlite3 *database) {
+    return sqlite3_error_offset ? sqlite3_error_offset(database) : -1;
+}
+
+int apus_capture_scratch_error(const apus_capture *capture) { return capture ? capture->scratch_error : 0; }
+
 void apus_capture_foreign_keys(sqlite3 *database, int is_on) {
     sqlite3_db_config(database, SQLITE_DBCONFIG_ENABLE_FKEY, is_on, NULL);
 }
 
-int apus_capture_open(const apus_capture_calls *calls, apus_capture **capture, sqlite3 **database) {
+int apus_capture_open(
+    const apus_capture_calls *calls, const char *scratch_directory, apus_capture **capture,
+    sqlite3 **database) {
     static _Atomic uint64_t opened;
     *capture = NULL;
     *database = NULL;
@@ -214,6 +302,11 @@ int apus_capture_open(const apus_capture_calls *calls, apus_capture **capture, s
         SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE;
     code = sqlite3_open_v2("/actor", database, flags, made->name);
     if (code == SQLITE_OK) code = sqlite3_exec(*database, settings, NULL, NULL, NULL);
+    if (code == SQLITE_OK && scratch_directory) {
+        made->scratch_directory = strdup(scratch_directory);
+        code = made->scratch_directory ? sqlite3_exec(*database, scratch_settings, NULL, NULL, NULL)
+                                       : SQLITE_NOMEM;
+    }
     if (code == SQLITE_OK) code = sqlite3_db_config(*database, SQLITE_DBCONFIG_ENABLE_FKEY, 1, (int *)0);
     // Keeps SQL from writing into the schema table and into the tables behind virtual ones.
     if (code == SQLITE_OK) code = sqlite3_db_config(*database, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)0);
@@ -229,5 +322,6 @@ int apus_capture_open(const apus_capture_calls *calls, apus_capture **capture, s
 void apus_capture_close(apus_capture *capture, sqlite3 *database) {
     sqlite3_close(database);
     sqlite3_vfs_unregister(&capture->vfs);
+    free(capture->scratch_directory);
     free(capture);
 }

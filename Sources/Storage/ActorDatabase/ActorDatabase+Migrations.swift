@@ -7,28 +7,19 @@ extension ActorDatabase {
     public func migrate(_ migrations: [SQL]) throws(DatabaseError) {
         let version = try first(Int.self, "PRAGMA user_version") ?? 0
         try Self.check(version: version, against: migrations.count)
-        defer { enforceForeignKeys(true) }
-        var hasDropped = false
-        for (index, migration) in migrations.enumerated().dropFirst(version) {
-            // To change a table, SQLite's way is to make a new one and to drop the old one, which would
-            // delete all rows that refer to it.
-            let drops = migration.text.uppercased().contains("DROP")
-            enforceForeignKeys(!drops)
-            hasDropped = hasDropped || drops
-            do { try execute(migration) } catch {
-                var failure = error
-                failure.message = "migration \(index + 1) of \(migrations.count): \(error.message)"
-                throw failure
+        try withConnection { (connection, access) throws(DatabaseError) in
+            var runner = ScriptRunner(on: connection, access: access, isMigration: true)
+            for (index, migration) in migrations.enumerated().dropFirst(version) {
+                do throws(DatabaseError) { _ = try runner.run(migration) } catch {
+                    var failure = error
+                    failure.message = "migration \(index + 1) of \(migrations.count): \(error.message)"
+                    throw failure
+                }
             }
+            try runner.finish()
+            // Not a statement of the actor, whose rules refuse it.
+            try connection.perform("PRAGMA user_version = \(migrations.count)")
         }
-        if hasDropped, let row = try rows("PRAGMA foreign_key_check").first {
-            let (table, parent) = (row["table"]?.shown ?? "", row["parent"]?.shown ?? "")
-            throw DatabaseError(
-                .constraint,
-                "after the migrations, a row of \(table) references a missing row of \(parent)")
-        }
-        // Not a statement of the actor, whose rules refuse it.
-        try performForNode("PRAGMA user_version = \(migrations.count)")
     }
 
     /// Whether `migrate` has nothing to do, seen from the first page alone.
@@ -59,8 +50,4 @@ extension ActorDatabase {
             the newer release
             """)
     }
-}
-
-extension SQLValue {
-    fileprivate var shown: String { if case .text(let text) = self { text } else { "" } }
 }

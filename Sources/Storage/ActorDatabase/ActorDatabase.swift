@@ -1,4 +1,5 @@
 import ByteCoding
+import Foundation
 @_exported import SQLValues
 
 /// The SQLite database of one actor, kept as pages and not as a file.
@@ -8,6 +9,7 @@ import ByteCoding
 /// - Nothing is written before `commit()`, which gives out all that the transaction changed as one
 ///   `DatabaseChange`: for each page the bytes that differ, with its hash before and after. The host puts the
 ///   change into the record of the turn, and applies it to a `PageStore` when the record is committed.
+///   A large bulk transaction produces a `StagedChange` instead, which spans many records.
 /// - A transaction that is rolled back, or that fails at any point, gives out nothing and leaves nothing
 ///   behind.
 /// - Between a commit and the moment when the store has it, the database reads its own copy of those pages.
@@ -30,11 +32,16 @@ public final class ActorDatabase: SQLPerformer {
     }
 
     private let source: any PageSource
-    private let limits: DatabaseLimits
-    private var pages: CapturedPages?
+    let limits: DatabaseLimits
+    let scratchDirectory: String
+    private(set) var pages: CapturedPages?
     private var connection: DatabaseConnection?
-    private var moment = DatabaseMoment(microseconds: 0, seed: 0)
+    private(set) var moment = DatabaseMoment(microseconds: 0, seed: 0)
     private var phase = Phase.idle
+    /// Set during a bulk transaction, which has a connection of its own.
+    private var bulk: BulkOptions?
+    var upload: DatabaseUpload?
+    var rejectedUpload: (version: String?, error: DatabaseError)?
 
     /// Says which calls of SQLite for pages fail; for tests.
     package var faults: ((CaptureCall) -> Bool)? {
@@ -42,10 +49,16 @@ public final class ActorDatabase: SQLPerformer {
     }
 
     /// Costs nothing yet: the first statement reads the first page.
-    public init(source: any PageSource, limits: DatabaseLimits = DatabaseLimits()) {
+    /// - Parameter scratchDirectory: for temporary files; nil selects the system's temporary directory.
+    public init(
+        source: any PageSource, limits: DatabaseLimits = DatabaseLimits(), scratchDirectory: String? = nil
+    ) {
         self.source = source
         self.limits = limits
+        self.scratchDirectory = scratchDirectory ?? Self.systemScratchDirectory
     }
+
+    private static let systemScratchDirectory = NSTemporaryDirectory()
 
     // MARK: Transactions
 
@@ -59,6 +72,35 @@ public final class ActorDatabase: SQLPerformer {
         rollback()
         self.moment = moment
         phase = .open(access)
+        if isTransferring { discardIdleTransfers() }
+    }
+
+    /// Begins a transaction whose size is limited only by the size of the database. End it with
+    /// `stage(ifLargerThan:)`, followed by `commit()` if it is small.
+    public func beginBulk(_ options: BulkOptions, at moment: DatabaseMoment) {
+        begin(at: moment)
+        closeConnection()
+        bulk = options
+    }
+
+    /// Ends a bulk transaction if it changed more than `bytes` of pages. A smaller one stays open for
+    /// `commit()`, but can run no more statements.
+    ///
+    /// The database keeps showing its old content until the change is stored and `reload()` is called.
+    public func stage(ifLargerThan bytes: Int) throws(DatabaseError) -> StagedChange? {
+        guard let pages = try flush(),
+            pages.writtenPages * PageDelta.pageBytes > bytes
+                || Int(pages.pageCount) - Int(pages.writtenPageCount) > bytes / PageDelta.pageBytes
+        else { return nil }
+        defer { rollback() }
+        closeConnection()
+        return try pages.stage(in: scratchDirectory)
+    }
+
+    /// Forgets all cached pages, after the source was changed by a `StagedChange`.
+    public func reload() {
+        close()
+        pages = nil
     }
 
     /// Ends the transaction and keeps what it changed.
@@ -67,20 +109,30 @@ public final class ActorDatabase: SQLPerformer {
     ///   transaction is rolled back then.
     public func commit() throws(DatabaseError) -> DatabaseChange? {
         defer { rollback() }
+        guard try flush() != nil, let connection else { return nil }
+        return try captured(connection)
+    }
+
+    /// Makes SQLite write the pages of the transaction.
+    /// - Returns: nil if no statement has run.
+    private func flush() throws(DatabaseError) -> CapturedPages? {
         switch phase {
         case .idle: throw DatabaseError(.ended, "no transaction is open")
         case .ended(let error): throw Self.ended(by: error)
         case .open: break
         }
-        guard let connection, connection.isInTransaction else { return nil }
-        try connection.perform("COMMIT")
-        return try captured(connection)
+        guard let connection, connection.isInTransaction || bulk != nil else { return nil }
+        if connection.isInTransaction { try connection.perform("COMMIT") }
+        return connection.pages
     }
 
     private func captured(_ connection: DatabaseConnection) throws(DatabaseError) -> DatabaseChange? {
+        // Only a bulk transaction gets here with more. Its pages would all be loaded into memory.
+        guard connection.pages.writtenPages <= max(1, limits.changedBytesMax / PageDelta.pageBytes) else {
+            throw DatabaseError(.limit, "the transaction is too large for a single record")
+        }
         do { return try connection.pages.commit() } catch {
-            let failure = DatabaseError(
-                .unavailable, "cannot read the database pages: \(error)")
+            let failure = DatabaseError(pageFailure: error)
             connection.failure = failure
             throw failure
         }
@@ -91,8 +143,13 @@ public final class ActorDatabase: SQLPerformer {
         phase = .idle
         // A connection that closes may still write, to undo what it has written.
         defer { pages?.discard() }
+        if bulk != nil {
+            closeConnection()
+            bulk = nil
+            pages?.spillDirectory = nil
+        }
         guard let connection else { return }
-        if connection.isInTransaction { try? connection.perform("ROLLBACK") }
+        if connection.isInTransaction { _ = try? connection.perform("ROLLBACK") }
         // Pages that were written and not committed are in SQLite's memory too.
         let isClean = connection.failure == nil && connection.pages.writtenPages == 0
         if !isClean || connection.hasTemporary || connection.isInTransaction { closeConnection() }
@@ -115,56 +172,6 @@ public final class ActorDatabase: SQLPerformer {
     public func takeBack() -> Bool {
         close()
         return pages?.takeBack() ?? false
-    }
-
-    // MARK: As a file
-
-    /// A page after the last commit. All pages, one behind the other, are an ordinary database file.
-    public func page(_ number: UInt32) throws(DatabaseError) -> [UInt8] {
-        let pages = try loadedPages()
-        do {
-            return try [UInt8](unsafeUninitializedCapacity: PageDelta.pageBytes) { buffer, count in
-                buffer.initialize(repeating: 0)
-                try pages.read(number, into: UnsafeMutableRawBufferPointer(buffer))
-                count = PageDelta.pageBytes
-            }
-        } catch {
-            throw DatabaseError(.unavailable, "cannot read the database pages: \(error)")
-        }
-    }
-
-    /// Puts the bytes of a database file into the place of the whole database, in the transaction that is
-    /// open and has done nothing yet.
-    public func replace(with file: [UInt8]) throws(DatabaseError) {
-        try Self.check(file)
-        let pages = try loadedPages()
-        pages.truncate(to: 0)
-        for start in stride(from: 0, to: file.count, by: PageDelta.pageBytes) {
-            file[start..<start + PageDelta.pageBytes].withUnsafeBytes {
-                pages.write(UInt32(start / PageDelta.pageBytes + 1), $0)
-            }
-        }
-        closeConnection()
-        let problem = try first(String.self, "PRAGMA quick_check(1)") ?? "ok"
-        guard problem == "ok" else {
-            throw DatabaseError(.damaged, "the database file is corrupt: \(problem)")
-        }
-    }
-
-    private static func check(_ file: [UInt8]) throws(DatabaseError) {
-        guard file.starts(with: Array("SQLite format 3\0".utf8)), file.count > 100 else {
-            throw DatabaseError(.value, "the file is not an SQLite database")
-        }
-        // 16 and 17: the size of a page; 18 and 19: whether a log belongs to the file; 20: how much is kept
-        // free at the end of each page.
-        let pageBytes = Int(file[16]) << 8 | Int(file[17])
-        guard pageBytes == PageDelta.pageBytes, file.count % pageBytes == 0, file[18] == 1, file[19] == 1,
-            file[20] == 0
-        else {
-            throw DatabaseError(
-                .value,
-                "the file must have a page size of \(PageDelta.pageBytes) bytes and must not be in WAL mode")
-        }
     }
 
     // MARK: Memory
@@ -201,23 +208,33 @@ public final class ActorDatabase: SQLPerformer {
 
     // MARK: Statements
 
-    private func loadedPages() throws(DatabaseError) -> CapturedPages {
+    func loadedPages() throws(DatabaseError) -> CapturedPages {
         if let pages { return pages }
         do {
             let made = try CapturedPages(source)
             pages = made
             return made
-        } catch { throw DatabaseError(.unavailable, "cannot read the database pages: \(error)") }
+        } catch { throw DatabaseError(pageFailure: error) }
     }
 
     private func connected() throws(DatabaseError) -> DatabaseConnection {
-        let connection =
-            if let connection { connection } else {
-                try DatabaseConnection(loadedPages(), limits: limits, faults: faults)
-            }
+        let connection = if let connection { connection } else { try connect() }
         self.connection = connection
         connection.moment = moment
         return connection
+    }
+
+    private func connect() throws(DatabaseError) -> DatabaseConnection {
+        let pages = try loadedPages()
+        guard let bulk else {
+            return try DatabaseConnection(pages, limits: limits, scratchDirectory: nil, faults: faults)
+        }
+        pages.spillDirectory = scratchDirectory
+        let made = try DatabaseConnection(
+            pages, limits: limits.forBulk(bulk.purpose, databaseBytes: try byteCount()),
+            scratchDirectory: scratchDirectory, faults: faults)
+        made.isCancelled = bulk.isCancelled
+        return made
     }
 
     private static func ended(by error: DatabaseError) -> DatabaseError {
@@ -227,43 +244,55 @@ public final class ActorDatabase: SQLPerformer {
         return ended
     }
 
-    /// Runs a statement that the rules for actors do not bind, in the transaction that a statement has begun.
-    func performForNode(_ sql: String) throws(DatabaseError) { try connection?.perform(sql) }
-
-    /// Whether foreign keys are looked after. They are for all statements of actors.
-    func enforceForeignKeys(_ isOn: Bool) { connection?.enforceForeignKeys(isOn) }
-
     @discardableResult
     public func execute(_ sql: SQL) throws(DatabaseError) -> StatementResult {
-        try perform(sql, isQuery: false) { _ in }
+        try withConnection { (connection, access) throws(DatabaseError) in
+            try StatementRun(sql, on: connection, access: access, .execute).perform { _ in }
+        }
     }
 
     public func rows(_ sql: SQL) throws(DatabaseError) -> [SQLRow] {
         var rows: [SQLRow] = []
-        _ = try perform(sql, isQuery: true) { rows.append($0) }
+        _ = try withConnection { (connection, access) throws(DatabaseError) in
+            try StatementRun(sql, on: connection, access: access, .query).perform { rows.append($0) }
+        }
         return rows
     }
 
-    private func perform(
-        _ sql: SQL, isQuery: Bool, row: (SQLRow) -> Void
-    ) throws(DatabaseError) -> StatementResult {
+    /// Runs SQL that was written for the `sqlite3` shell, and returns its rows and changes. After an error,
+    /// roll the transaction back.
+    public func runScript(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
+        try withConnection { (connection, access) throws(DatabaseError) in
+            var runner = ScriptRunner(on: connection, access: access, isMigration: false)
+            let result = try runner.run(sql)
+            try runner.finish()
+            return result
+        }
+    }
+
+    /// Runs an untrusted read-only script on the last commit. It returns in time even if SQLite does not.
+    public func readIsolated(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
+        try IsolatedRead(of: try loadedPages()).run(sql, limits: limits.forExternalRead, at: moment)
+    }
+
+    /// Runs `body` inside the open transaction.
+    func withConnection<Value>(
+        _ body: (DatabaseConnection, Access) throws(DatabaseError) -> Value
+    ) throws(DatabaseError) -> Value {
         let access: Access
         switch phase {
-        case .idle: throw DatabaseError(.ended, "no transaction is open", statement: sql.text)
+        case .idle: throw DatabaseError(.ended, "no transaction is open")
         case .ended(let error): throw Self.ended(by: error)
         case .open(let asked): access = asked
         }
-        if let problem = sql.problem { throw DatabaseError(.value, problem, statement: sql.text) }
         let connection: DatabaseConnection
         if let open = self.connection, open.isInTransaction {
             connection = open
         } else {
             connection = try connected()
-            try connection.perform("BEGIN")
+            try connection.begin()
         }
-        do throws(DatabaseError) {
-            return try StatementRun(sql, on: connection, access: access, isQuery: isQuery).perform(row)
-        } catch {
+        do throws(DatabaseError) { return try body(connection, access) } catch {
             // ON CONFLICT ROLLBACK, or a statement that was stopped, ends the whole transaction. After a
             // failure of pages SQLite may have a wrong picture of them.
             if !connection.isInTransaction || connection.failure != nil { phase = .ended(error) }

@@ -12,11 +12,22 @@ public struct DatabaseLimits: Hashable, Sendable {
     public var valueBytesMax: Int
     /// Nil for no limit, as in a simulation, whose time does not pass while a statement runs.
     public var statementTime: Duration?
+    /// The memory that SQLite may allocate in one transaction, including sorts and changed pages.
+    public var memoryBytesMax: Int
+
+    /// The time limit of one migration, and of the integrity check of an imported file.
+    public static let migrationTime = Duration.seconds(3_600)
+    /// The time that an operator's write gets for each GiB of the database, in addition to `statementTime`.
+    public static let scriptTimePerGiB = Duration.seconds(120)
+    /// The memory limit of an operator's read-only query.
+    public static let externalReadMemoryBytesMax = 64 << 20
+    /// The size limit of the rows that an operator's request returns.
+    public static let externalResultBytesMax = 4 << 20
 
     public init(
         databaseBytesMax: Int = 10 << 30, changedBytesMax: Int = 64 << 20, resultRowsMax: Int = 1_000_000,
         resultBytesMax: Int = 64 << 20, valueBytesMax: Int = 16 << 20,
-        statementTime: Duration? = .seconds(10)
+        statementTime: Duration? = .seconds(10), memoryBytesMax: Int = 256 << 20
     ) {
         self.databaseBytesMax = databaseBytesMax
         self.changedBytesMax = changedBytesMax
@@ -24,5 +35,24 @@ public struct DatabaseLimits: Hashable, Sendable {
         self.resultBytesMax = resultBytesMax
         self.valueBytesMax = valueBytesMax
         self.statementTime = statementTime
+        self.memoryBytesMax = memoryBytesMax
+    }
+
+    var forExternalRead: DatabaseLimits {
+        var limits = self
+        limits.memoryBytesMax = min(memoryBytesMax, Self.externalReadMemoryBytesMax)
+        limits.resultBytesMax = min(resultBytesMax, Self.externalResultBytesMax)
+        return limits
+    }
+
+    func forBulk(_ purpose: BulkOptions.Purpose, databaseBytes: Int) -> DatabaseLimits {
+        var limits = self
+        limits.changedBytesMax = .max
+        limits.resultBytesMax = min(resultBytesMax, Self.externalResultBytesMax)
+        limits.statementTime = statementTime.map { time in
+            purpose == .migration
+                ? Self.migrationTime : time + Self.scriptTimePerGiB * (databaseBytes >> 20) / 1_024
+        }
+        return limits
     }
 }

@@ -46,6 +46,14 @@ public final class Connection {
         try self.init(path: path, name: name + "?immutable=1", flags: SQLITE_OPEN_READONLY | SQLITE_OPEN_URI)
     }
 
+    /// Opens an existing file for reading, with SQLite's usual locking.
+    package convenience init(readOnly path: String) throws(SQLiteError) {
+        try self.init(path: path, name: path, flags: SQLITE_OPEN_READONLY)
+    }
+
+    /// Whether the text ends with a complete SQL statement.
+    package static func isComplete(_ sql: String) -> Bool { sqlite3_complete(sql) != 0 }
+
     private init(
         path: String, name: String, flags: Int32, vfs: UnsafePointer<CChar>? = nil
     ) throws(SQLiteError) {

@@ -7,9 +7,11 @@ import Testing
 struct CapturedPagesTests {
     private let table = PageTable()
 
-    private func write(_ pages: CapturedPages, _ numbers: [UInt32], _ byte: UInt8) {
+    private func write(_ pages: CapturedPages, _ numbers: [UInt32], _ byte: UInt8) throws {
         for page in numbers {
-            [UInt8](repeating: byte, count: PageDelta.pageBytes).withUnsafeBytes { pages.write(page, $0) }
+            try [UInt8](repeating: byte, count: PageDelta.pageBytes).withUnsafeBytes {
+                try pages.write(page, $0)
+            }
         }
     }
 
@@ -23,19 +25,19 @@ struct CapturedPagesTests {
         "A page that was cut off is zeros when the database grows again, before and after its commits arrive")
     func cutAndGrow() throws {
         let pages = try CapturedPages(table)
-        write(pages, [1, 2, 3, 4, 5], 7)
+        try write(pages, [1, 2, 3, 4, 5], 7)
         try #require(try pages.commit()).apply(to: table)
         pages.applied(through: 1)
 
         pages.truncate(to: 2)
         let cut = try #require(try pages.commit())
         #expect(cut.changes.isEmpty)
-        write(pages, [5], 8)
+        try write(pages, [5], 8)
         let growth = try #require(try pages.commit())
         // The table still has the page of before.
         #expect(table.pages[4]?.first == 7)
         #expect(try firstByte(pages, 4) == 0)
-        write(pages, [4], 9)
+        try write(pages, [4], 9)
         let last = try #require(try pages.commit())
         for change in [cut, growth, last] { try change.apply(to: table) }
         pages.applied(through: 4)
@@ -46,9 +48,9 @@ struct CapturedPagesTests {
     @Test("Taking back a commit that cut pages off brings them back")
     func takeBackCut() throws {
         let pages = try CapturedPages(table)
-        write(pages, [1, 2, 3], 7)
+        try write(pages, [1, 2, 3], 7)
         _ = try pages.commit()
-        write(pages, [2], 5)
+        try write(pages, [2], 5)
         pages.truncate(to: 2)
         _ = try pages.commit()
         #expect(pages.takeBack())
@@ -59,9 +61,9 @@ struct CapturedPagesTests {
     @Test("After a commit is taken back, nothing is kept that the table has got in the meantime")
     func takeBackAfterApplying() throws {
         let pages = try CapturedPages(table)
-        write(pages, [1], 7)
+        try write(pages, [1], 7)
         let first = try #require(try pages.commit())
-        write(pages, [1], 8)
+        try write(pages, [1], 8)
         _ = try pages.commit()
         try first.apply(to: table)
         pages.applied(through: 1)
@@ -73,7 +75,7 @@ struct CapturedPagesTests {
     @Test("What is discarded was never there")
     func discard() throws {
         let pages = try CapturedPages(table)
-        write(pages, [1, 2], 7)
+        try write(pages, [1, 2], 7)
         pages.discard()
         #expect(try pages.commit() == nil)
         #expect(pages.writtenPageCount == 0)

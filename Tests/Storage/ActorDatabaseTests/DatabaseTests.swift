@@ -153,7 +153,7 @@ struct DatabaseTests {
             try turn(database) { try $0.execute("INSERT INTO messages VALUES (2, 'z')") }
         }
         database.rollback()
-        let wrong = migrations + ["DELETE FROM chats; DROP TABLE IF EXISTS nobody"]
+        let wrong = migrations + ["DROP TABLE chats"]
         database.begin(at: moment)
         let error = #expect(throws: DatabaseError.self) { try database.migrate(wrong) }
         #expect(error?.reason == .constraint)
@@ -168,8 +168,9 @@ struct DatabaseTests {
         var file = try database.page(1) + database.page(2)
         // How much of a page a key may fill: SQLite does not open a file with another number.
         file[21] = 99
-        database.begin(at: moment)
-        #expect(throws: DatabaseError.self) { try database.replace(with: file) }
+        #expect(try database.receive(.init(offset: 0, size: file.count, bytes: file)))
+        database.beginBulk(BulkOptions(.migration), at: moment)
+        #expect(throws: DatabaseError.self) { try database.replaceWithUpload(migrations: []) }
         database.rollback()
         #expect(try read(Int.self, "SELECT b FROM a", from: database) == [1])
     }

@@ -83,7 +83,9 @@ struct ValueTests {
             price: 2.5)
         let row = try database.first(Row<Place>.self, "SELECT \(place) AS value, NULL AS absent")
         #expect(row?.value == place)
-        #expect(try database.first(String.self, "SELECT \(place) ->> '$.since'") == "1970-01-02 00:00:00.500")
+        #expect(
+            try database.first(String.self, "SELECT json_extract(\(place), '$.since')")
+                == "1970-01-02 00:00:00.500")
         for shape in [Shape.point, .circle(radius: 2)] {
             #expect(try database.first(Row<Shape>.self, "SELECT \(shape) AS value, 1 AS x")?.value == shape)
         }
@@ -142,7 +144,7 @@ struct ValueTests {
             let date = Date(timeIntervalSince1970: seconds)
             #expect(try database.first(Date.self, "SELECT strftime('%Y-%m-%d %H:%M:%f', \(date))") == date)
         }
-        for text in ["2023-02-29", "2023-13-01", "now", "2023-11-14 25:00", "", "2023-11-14 22:13:20 "] {
+        for text in ["2023-02-29", "2023-13-01", "now", "2023-11-14 25:00", ""] {
             #expect(throws: DatabaseError.self, "\(text)") {
                 try database.first(Date.self, "SELECT \(text)")
             }

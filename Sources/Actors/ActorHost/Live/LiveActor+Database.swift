@@ -1,57 +1,117 @@
 import ActorDatabase
 import Apus
+import ByteCoding
 import ClientProtocol
-import Foundation
+import Identifiers
 import Logging
+import MailboxCore
+import WorkflowCore
 
-/// What people do with an actor's database from outside, each in a turn of its own that enters none of the
-/// actor's code.
+/// Database requests from operators. Each runs in its own turn, which enters none of the actor's code.
 extension LiveActor {
-    func use(_ use: DatabaseRequest, _ request: ShardRequest) {
-        change(request, .hook("a database request")) {
-            let (answer, isChange) = try answer(use)
-            guard answer.count <= RecordedValue.bytesMax else {
-                throw ActorError.tooLarge("the result", limit: RecordedValue.bytesMax)
-            }
-            return (.output(Payload(answer)), isChange ? TurnEffects() : nil)
-        }
+    private struct DatabaseResponse {
+        var json: [UInt8]
+        var isChange = false
+        var staged: StagedChange?
     }
 
-    /// - Returns: JSON, and whether the turn is to be kept.
-    private func answer(_ use: DatabaseRequest) throws -> (json: [UInt8], isChange: Bool) {
+    func use(_ use: DatabaseRequest, _ request: ShardRequest) {
+        do {
+            // Activation recovers the database only if the actor's code is going to run.
+            if isParked, try pages.stagingMarker() != nil { return recoverDatabase(before: request) }
+            let threshold = stagingThreshold
+            let (response, turn) = try performDatabaseTurn(.hook("a database request")) {
+                let response = try respond(to: use, stagingOver: threshold)
+                guard response.json.count <= RecordedValue.bytesMax else {
+                    throw ActorError.tooLarge("the result", limit: RecordedValue.bytesMax)
+                }
+                return (response, response.isChange ? TurnEffects() : nil)
+            }
+            let reply = ActorReply.output(Payload(response.json))
+            guard response.isChange else { return shard.answerRead(request, with: .success(reply)) }
+            guard let staged = response.staged else { return record(turn, replying: reply, to: request) }
+            let driver = StagingDriver(for: self) { [self] failure in if failure != nil { comeAgain() } }
+            driver.write(staged) { [self] result in
+                switch result {
+                case .success(let operations):
+                    record(RecordableTurn(operations: operations), replying: reply, to: request)
+                case .failure(let error): reject(request, error)
+                }
+            }
+        } catch { reject(request, error) }
+    }
+
+    /// Runs a turn that contains only SQL. SQL has its own time limits, so the turn never parks the actor.
+    func performDatabaseTurn<Value>(
+        _ place: TurnPlace, _ body: () throws -> (Value, TurnEffects?)
+    ) throws -> (value: Value, turn: RecordableTurn) {
+        database.hasOwnTimeLimit = true
+        defer { database.hasOwnTimeLimit = false }
+        return try performTurn(place, body)
+    }
+
+    /// The size above which a migration, import or script spans several records; nil if it cannot.
+    var stagingThreshold: Int? {
+        guard shard.store.formatVersion >= .v3, shard.settings.rehearsal == nil else { return nil }
+        return 8 * shard.settings.stagedPagesPerRecord * PageDelta.pageBytes
+    }
+
+    private func record(_ turn: RecordableTurn, replying reply: ActorReply, to request: ShardRequest) {
+        let memory = remember(request.request.identity, .reply(ReplyRecord.encode(reply)))
+        record(turn, also: memory) { request.reply(.success(reply)) }
+    }
+
+    private func reject(_ request: ShardRequest, _ error: any Error) {
+        let shown = (error as? DatabaseError).map {
+            ActorError($0.reason.rawValue, $0.description, group: "database")
+        }
+        shard.answerRead(request, with: .failure(shown ?? publicError(error, of: "a database request")))
+    }
+
+    private func recoverDatabase(before request: ShardRequest) {
+        StagingDriver(for: self) { [self] failure in
+            if let failure { reject(request, failure) } else { shard.revive([request], of: address) }
+        }.recover()
+    }
+
+    private func respond(to use: DatabaseRequest, stagingOver threshold: Int?) throws -> DatabaseResponse {
         switch use.command {
-        case .describe: return (try Self.encode(try database.describe()), false)
+        case .describe: return DatabaseResponse(json: try DatabaseJSON.encode(try database.describe()))
         case .read:
-            let place: DatabaseDocuments.Place = try Self.decode(use.document)
-            return (try Self.encode(try database.piece(at: place.offset)), false)
-        case .replace:
-            let piece: DatabaseDocuments.Piece = try Self.decode(use.document)
-            let isWhole = try database.take(piece, migrations: kind.migrations)
-            let progress = DatabaseDocuments.Progress(received: piece.offset + piece.bytes.count)
-            return (try Self.encode(progress), isWhole)
+            let piece = try database.piece(at: try DatabaseJSON.decode(use.document))
+            return DatabaseResponse(json: try DatabaseJSON.encode(piece))
+        case .replace: return try receive(try DatabaseJSON.decode(use.document), stagingOver: threshold)
         case .query:
-            let query: DatabaseDocuments.Query = try Self.decode(use.document)
+            let query = try DatabaseJSON.query(use.document)
             let sql = SQL(text: query.sql, parameters: query.parameters ?? [])
             guard query.write ?? false else {
-                let rows = try database.rows(sql, .read, in: database.turn)
-                return (try Self.encode(DatabaseDocuments.Result(rows)), false)
+                var result = try database.readIsolated(sql)
+                if result.columns == nil { result = DatabaseDocuments.Result([]) }
+                return DatabaseResponse(json: DatabaseJSON.encode(result: result))
             }
             shard.logger.notice("an external request is modifying the database of \(address)")
-            let result = try database.execute(sql, .write, in: database.turn)
-            return (try Self.encode(DatabaseDocuments.Result(result)), true)
+            let (result, staged) = try database.bulk(.script, stagingOver: threshold) {
+                (database) throws(DatabaseError) in try database.runScript(sql)
+            }
+            return DatabaseResponse(json: DatabaseJSON.encode(result: result), isChange: true, staged: staged)
         }
     }
 
-    private static func encode(_ document: some Encodable) throws -> [UInt8] {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return [UInt8](try encoder.encode(document))
-    }
-
-    private static func decode<Document: Decodable>(_ payload: Payload) throws(ActorError) -> Document {
-        do { return try JSONDecoder().decode(Document.self, from: Data(payload.bytes)) } catch {
-            throw .validation("invalid request body: \(SQLValue.explain(error))", field: "body")
+    private func receive(
+        _ piece: DatabaseDocuments.Piece, stagingOver threshold: Int?
+    ) throws -> DatabaseResponse {
+        guard threshold != nil || piece.size <= LiveDatabase.changeBytesMax else {
+            throw LiveDatabase.stagingUnavailable
         }
+        let isComplete = try database.receive(piece)
+        let json = try DatabaseJSON.encode(
+            DatabaseDocuments.Progress(received: piece.offset + piece.bytes.count))
+        guard isComplete else { return DatabaseResponse(json: json) }
+        let migrations = kind.migrations
+        let (_, staged) = try database.bulk(.migration, stagingOver: threshold) {
+            (database) throws(DatabaseError) in try database.replaceWithUpload(migrations: migrations)
+        }
+        return DatabaseResponse(json: json, isChange: true, staged: staged)
     }
 }
 

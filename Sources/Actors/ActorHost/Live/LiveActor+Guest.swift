@@ -57,6 +57,16 @@ extension LiveActor {
         return try shard.executor.admit(self, body)
     }
 
+    /// Makes everything else wait for the actor, as during a turn, while the host works in several rounds.
+    func beginTurnWithoutThread(_ place: TurnPlace) { turn = place }
+
+    /// - Parameter first: runs before the work that has waited.
+    func endTurnWithoutThread(_ first: () -> Void) {
+        turn = nil
+        goOnAfterTurn()
+        first()
+    }
+
     /// Calls `body` when no turn of the actor runs: at once, or soon.
     func whenFree(_ body: @escaping () -> Void) {
         if turn == nil { body() } else { heldWork.append(body) }
@@ -94,7 +104,7 @@ extension LiveActor: Guest {
         "\(isTurn ? turn?.description ?? "a turn" : "the code of the run") of \(address)"
     }
 
-    func holdMax(isTurn: Bool) -> Duration? { options.turnTimeout }
+    func holdMax(isTurn: Bool) -> Duration? { isTurn && database.hasOwnTimeLimit ? nil : options.turnTimeout }
 
     func lost(_ loss: GuestLoss, isTurn: Bool) {
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"

@@ -79,6 +79,12 @@ extension LiveActor {
     /// Answers a request that needs the actor's code. A call by another actor waits, instead, until the actor
     /// is released.
     func refuseParked(_ request: ShardRequest, _ refusal: ActorError) {
+        if refusal.isUpgradePending, stagingThreshold != nil {
+            // The cluster has been upgraded since the migration was refused, so the next activation retries
+            // it.
+            park(request)
+            return leaveReleased([]) {}
+        }
         if !keep(request) { shard.answerRead(request, with: .failure(refusal)) }
     }
 
@@ -117,25 +123,6 @@ extension LiveActor {
                 Parking(cause: .byHand, reason: refusal.message, since: now.rawValue))
             return setParked(stored, refusal)
         }
-        do { try migrate() } catch {
-            let reason = "the database migration failed: \(error)"
-            shard.tellUnreadable(
-                timerKey, "\(address): \(reason)",
-                Parking(cause: .byHand, reason: reason, since: now.rawValue))
-            return setParked(stored, .databaseUnreadable)
-        }
-        // Somebody may have mended the database from outside.
-        shard.unreadable[timerKey] = nil
-    }
-
-    /// Brings the actor's database up to the code, in a turn that is recorded with whatever comes next.
-    private func migrate() throws {
-        guard !kind.migrations.isEmpty, try !database.isMigrated(kind.migrations.count) else { return }
-        let turn = try performTurn(.hook("the migrations")) {
-            try database.migrate(kind.migrations)
-            return ((), TurnEffects())
-        }.turn
-        commit.add(turn.operations)
     }
 
     private func setParked(_ stored: StoredActor, _ refusal: ActorError) {

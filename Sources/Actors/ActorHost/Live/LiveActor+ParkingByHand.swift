@@ -34,12 +34,32 @@ extension LiveActor {
 
     func release(_ steering: Steering, _ request: ShardRequest) throws {
         guard run.record.parking != nil, !isHeld else {
+            if unreadable == .databaseUnreadable { return try retryMigration(steering, request) }
             if let unreadable { throw unreadable }
             return answer(request, "the actor is not parked")
         }
         try refuseIfHalfRestored()
         let (memory, tell) = note(steering, request, "the actor was released")
         leaveReleased(memory, tell)
+    }
+
+    /// Releases the actor if its migrations succeed now.
+    private func retryMigration(_ steering: Steering, _ request: ShardRequest) throws {
+        let isInterrupted = try pages.stagingMarker() != nil
+        if isHeld {
+            // It stays in memory while the migration runs, like an actor whose migration has just failed.
+            run.hold(nil)
+            (isHeld, refusal) = (false, .databaseUnreadable)
+        }
+        DatabaseMigrator(actor: self).run(isInterrupted: isInterrupted, isRetry: true) { [self] failure in
+            if let failure {
+                let error = ActorError(failure.code, parking?.reason ?? failure.message, group: failure.group)
+                return shard.answerRead(request, with: .failure(error))
+            }
+            let (memory, tell) = note(
+                steering, request, "the migrations succeeded and the actor was released")
+            leaveReleased(memory, tell)
+        }
     }
 
     /// Ends the parking. The actor leaves memory without its code, and comes back with it.

@@ -4,13 +4,14 @@ import ClientProtocol
 import Identifiers
 import Logging
 import MailboxCore
-import SQLValues
 import TimeAndChance
 import WorkflowCore
 
 /// Performs the requests of clients, and the turns that they ask for.
 extension LiveActor {
     func perform(_ request: ShardRequest) {
+        // Activating the actor has started a migration that spans several records.
+        if turn != nil { return park(request) }
         touch()
         if answerIfKnown(request) { return }
         if let refusal, request.request.operation.needsCode { return refuseParked(request, refusal) }
@@ -62,9 +63,6 @@ extension LiveActor {
             if isQuery { return shard.answerRead(request, with: .success(reply)) }
             let memory = remember(request.request.identity, .reply(ReplyRecord.encode(reply)))
             record(turn, also: memory) { request.reply(.success(reply)) }
-        } catch let error as DatabaseError where request.request.operation.isForDatabase {
-            let shown = ActorError(error.reason.rawValue, error.description, group: "database")
-            shard.answerRead(request, with: .failure(shown))
         } catch {
             refuse(request, publicError(error, of: place.description))
         }
@@ -103,9 +101,6 @@ extension ActorError {
 }
 
 extension ActorRequest.Operation {
-    /// Whether a person asks, who is to see what SQLite says.
-    fileprivate var isForDatabase: Bool { if case .database = self { true } else { false } }
-
     /// Whether the actor's own code takes part in it.
     fileprivate var needsCode: Bool {
         switch self {

@@ -2,6 +2,7 @@ import ActorDatabase
 import Apus
 import ByteCoding
 import CGuests
+import ClientProtocol
 import DequeModule
 import Identifiers
 import Synchronization
@@ -20,6 +21,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     /// What the change of one turn may take of its record, encoded.
     static let changeBytesMax = 10 << 20
+    static let stagingUnavailable = ActorError.upgradePending(
+        "a database change of more than \(changeBytesMax >> 20) MiB", needs: .v3)
     /// Below that, the stack of a thread could end in the middle of SQLite's work.
     private static let stackBytesMin = 128 << 10
 
@@ -32,6 +35,10 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     private let isOver = Atomic<Bool>(false)
     /// Whether a statement has run, so that actors without SQL pay for nothing else.
     private let isUsed = Atomic<Bool>(false)
+    private let isBulkCancelled = Atomic<Bool>(false)
+    private let isTimedBySQL = Atomic<Bool>(false)
+    /// When an unfinished export or import expires, in microseconds since 1970.
+    private let transferDeadline = Atomic<UInt64>(0)
 
     /// Commits that the tables may lack. Never held while a statement runs, because the shard waits for it.
     private let commits = Mutex<Deque<Commit>>([])
@@ -44,10 +51,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     private var wasUsed = false
     /// Whether the turn has run a statement.
     private var isOpen = false
-    /// What has come of a file that is to replace the database.
-    private var incoming: (version: String?, bytes: [UInt8]) = (nil, [])
-    /// Tells this object's commits from those of the actor's other lives.
-    private lazy var life = UInt64.random(in: .min ... .max)
+    /// Whether the open transaction would span several records if the format version allowed it.
+    private var lacksStaging = false
 
     /// - Parameter isSimulated: no time passes while a statement runs, and chance follows from the time.
     init(_ pages: StoredPages, among others: OpenDatabases, isSimulated: Bool) {
@@ -108,7 +113,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     private func opened() -> ActorDatabase {
         if let database { return database }
-        let made = ActorDatabase(source: pages, limits: limits)
+        let made = ActorDatabase(
+            source: pages, limits: limits, scratchDirectory: isSimulated ? nil : pages.scratchDirectory)
         database = made
         isUsed.store(true, ordering: .relaxed)
         return made
@@ -156,44 +162,74 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     }
 
     /// A piece of the database as a file.
-    func piece(at offset: Int) throws(DatabaseError) -> DatabaseDocuments.Piece {
+    func piece(at place: DatabaseDocuments.Place) throws(DatabaseError) -> DatabaseDocuments.Piece {
         try use(.read, in: turn) { (database) throws(DatabaseError) in
-            let size = try database.byteCount()
-            guard offset >= 0, offset % PageDelta.pageBytes == 0, offset <= size else {
-                throw DatabaseError(.value, "offset \(offset) is not a valid chunk offset in \(size) bytes")
-            }
-            var bytes: [UInt8] = []
-            for page in offset / PageDelta.pageBytes..<size / PageDelta.pageBytes
-            where bytes.count < DatabaseDocuments.pieceBytesMax {
-                bytes += try database.page(UInt32(page + 1))
-            }
-            return DatabaseDocuments.Piece(
-                offset: offset, size: size, version: "\(life)-\(database.revision)", bytes: bytes)
+            defer { extendTransfer(database) }
+            return try database.piece(at: place)
         }
     }
 
-    /// Takes a piece of a file, in order.
-    /// - Returns: whether it was the last one, and the file is the database when the turn commits.
-    func take(_ piece: DatabaseDocuments.Piece, migrations: [SQL]) throws(DatabaseError) -> Bool {
+    /// Stores a piece of a file.
+    /// - Returns: whether the file is complete.
+    func receive(_ piece: DatabaseDocuments.Piece) throws(DatabaseError) -> Bool {
+        try use(.read, in: turn) { (database) throws(DatabaseError) in
+            defer { extendTransfer(database) }
+            return try database.receive(piece)
+        }
+    }
+
+    private func extendTransfer(_ database: ActorDatabase) {
+        let deadline = time.load(ordering: .relaxed) &+ ActorDatabase.transferIdleMicros
+        transferDeadline.store(database.isTransferring ? deadline : 0, ordering: .relaxed)
+    }
+
+    /// Whether an export or an import is in progress, which hibernation would discard.
+    func isTransferring(at now: @autoclosure () -> Timestamp) -> Bool {
+        let deadline = transferDeadline.load(ordering: .relaxed)
+        return deadline != 0 && now().rawValue < deadline
+    }
+
+    // MARK: Migrations and operators
+
+    /// Whether the running turn is exempt from the kind's turn timeout. Any thread may read it.
+    var hasOwnTimeLimit: Bool {
+        get { isTimedBySQL.load(ordering: .relaxed) }
+        set { isTimedBySQL.store(newValue, ordering: .relaxed) }
+    }
+
+    func readIsolated(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
+        try use(.read, in: turn) { (database) throws(DatabaseError) in try database.readIsolated(sql) }
+    }
+
+    /// Runs the turn's transaction as a bulk transaction. Unless it is staged, `end` returns its change.
+    /// - Parameter threshold: the size above which it is staged; nil if it must fit in one record.
+    func bulk<Value: Sendable>(
+        _ purpose: BulkOptions.Purpose, stagingOver threshold: Int?,
+        _ body: (ActorDatabase) throws(DatabaseError) -> Value
+    ) throws(DatabaseError) -> (Value, StagedChange?) {
         try use(.write, in: turn) { (database) throws(DatabaseError) in
-            guard piece.size <= Self.changeBytesMax else {
-                throw DatabaseError(
-                    .limit, "an imported database file can be at most \(Self.changeBytesMax >> 20) MiB")
+            defer { if !database.isTransferring { transferDeadline.store(0, ordering: .relaxed) } }
+            let options = BulkOptions(purpose) { [unowned self] in isBulkCancelled.load(ordering: .relaxed) }
+            database.beginBulk(options, at: moment)
+            let value = try body(database)
+            lacksStaging = threshold == nil
+            guard let threshold, let staged = try database.stage(ifLargerThan: threshold) else {
+                return (value, nil)
             }
-            if piece.offset == 0 { incoming = (piece.version, []) }
-            let place = incoming.bytes.count
-            guard piece.offset == place, piece.version == incoming.version,
-                place + piece.bytes.count <= piece.size
-            else {
-                throw DatabaseError(
-                    .value, "the chunk at offset \(piece.offset) is out of order; expected offset \(place)")
-            }
-            incoming.bytes += piece.bytes
-            guard incoming.bytes.count == piece.size else { return false }
-            defer { incoming = (nil, []) }
-            try database.replace(with: incoming.bytes)
-            try database.migrate(migrations)
-            return true
+            isOpen = false
+            return (value, staged)
+        }
+    }
+
+    /// Interrupts a bulk transaction whose result can no longer be stored.
+    func cancelBulk() { isBulkCancelled.store(true, ordering: .relaxed) }
+
+    /// Forgets everything cached. The state store must have applied all of the actor's records.
+    func reload() {
+        lock.withLock { _ in
+            database?.reload()
+            commits.withLock { $0.removeAll() }
+            pages.beginReading()
         }
     }
 
@@ -223,13 +259,20 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         return try lock.withLock { _ in
             guard isOpen, let database else { return nil }
             isOpen = false
+            defer { lacksStaging = false }
             guard isKept else {
                 database.rollback()
                 return nil
             }
-            guard let change = try database.commit()?.encoded() else { return nil }
+            let committed: DatabaseChange?
+            do throws(DatabaseError) { committed = try database.commit() } catch {
+                if lacksStaging, error.reason == .limit { throw Self.stagingUnavailable }
+                throw error
+            }
+            guard let change = committed?.encoded() else { return nil }
             guard change.count <= Self.changeBytesMax else {
                 database.takeBack()
+                if lacksStaging { throw Self.stagingUnavailable }
                 throw DatabaseError(
                     .limit,
                     """

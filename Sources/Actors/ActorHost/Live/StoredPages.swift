@@ -1,3 +1,4 @@
+import ActorDatabase
 import ByteCoding
 import Identifiers
 import PartitionStore
@@ -33,6 +34,23 @@ final class StoredPages: PageSource {
     func beginReading() { ahead.withLock { $0 = Ahead() } }
 
     private var id: ActorID { ActorID(rawValue: actor.load(ordering: .relaxed)) }
+
+    /// The directory for temporary files; nil for a store in memory.
+    var scratchDirectory: String? { (store as? any StoreOnDisk)?.base.scratchDirectory }
+
+    /// The marker of an unfinished change that spans several records.
+    func stagingMarker() throws -> StagingMarker? {
+        guard id != .partition,
+            let body = try store.item(StagingMarker.id, of: id, in: partition, space: .page)
+        else { return nil }
+        return try StagingMarker.decode(body)
+    }
+
+    func items(from: [UInt8], through: [UInt8]) throws -> [(id: [UInt8], body: [UInt8])] {
+        try store.items(from: from, through: through, of: id, in: partition, space: .page).map {
+            ($0.id, $0.body)
+        }
+    }
 
     func pageCount() throws -> UInt32 {
         guard id != .partition else { return 0 }

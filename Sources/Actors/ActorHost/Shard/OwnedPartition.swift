@@ -51,6 +51,8 @@ final class OwnedPartition {
     var arrivals = Deque<Arrival>()
     /// Turns may run, and those arrivals are dealt with first.
     var isAdmitting = false
+    /// Called once when the state store has applied more records of the partition.
+    var awaitingApply: [() -> Void] = []
     var actors: [ActorID: LiveActor] = [:]
     /// How many calls by other actors wait until a parked actor is released.
     var parkedCalls: [ActorAddress: Int] = [:]
@@ -124,6 +126,12 @@ final class OwnedPartition {
         return gate.removeFirst().release
     }
 
+    func didApply() {
+        let waiting = awaitingApply
+        awaitingApply = []
+        for body in waiting { body() }
+    }
+
     /// The handover came to nothing: turns may run again when the tables have everything.
     func resume() {
         (start, isResumed, phase) = (position, true, .catchingUp)
@@ -133,7 +141,7 @@ final class OwnedPartition {
     /// - Returns: what will not happen any more.
     func end() -> [Release] {
         phase = .over
-        onHandedOver = nil
+        (onHandedOver, awaitingApply) = (nil, [])
         defer { gate = [] }
         return gate.map(\.release)
     }

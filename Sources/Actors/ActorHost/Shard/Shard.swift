@@ -322,13 +322,16 @@ final class Shard: @unchecked Sendable {
             restoring: stored, kind: try kind(stored.address), shard: self, in: log, holding: hold)
         // From here on others that ask for it wait for it.
         add(actor)
-        do { try actor.load(stored) } catch {
+        let hasStagedChange: Bool
+        do {
+            hasStagedChange = try actor.pages.stagingMarker() != nil
+            try actor.load(stored)
+        } catch {
             forget(actor)
             throw error
         }
         if let waiters = orphans.removeValue(forKey: actor.address) { actor.waiters = waiters }
-        if !actor.isParked { counters.wakes += 1 }
-        actor.wake()
+        DatabaseMigrator(actor: actor).wakeWhenMigrated(isInterrupted: hasStagedChange)
         return actor
     }
 
@@ -417,6 +420,7 @@ final class Shard: @unchecked Sendable {
 
     func applied(_ marks: [DurableMark]) {
         for mark in marks {
+            partitions[mark.partition]?.didApply()
             if let log = partitions[mark.partition], log.phase == .catchingUp { catchUp(log) }
             guard let waiting = departing.removeValue(forKey: mark.partition) else { continue }
             let late = waiting.filter { $0.lastPosition > mark.position }

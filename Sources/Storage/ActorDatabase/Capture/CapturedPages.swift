@@ -42,6 +42,14 @@ final class CapturedPages {
     private var undo: Undo?
 
     private var written: [UInt32: [UInt8]] = [:]
+    /// Takes the place of `written` once a bulk transaction has changed `writtenPagesInMemoryMax` pages.
+    private var spool: PageSpool?
+    private static let writtenPagesInMemoryMax = 2_048
+    /// Set during a bulk transaction.
+    var spillDirectory: String?
+    /// Versions that exports are reading.
+    var snapshots: [ExportSnapshot] = []
+    private lazy var identity = UInt64.random(in: .min ... .max)
     /// The size that SQLite has given the database in the commit that is being written.
     private(set) var writtenPageCount: UInt32
     /// The smallest one it had in between.
@@ -55,7 +63,9 @@ final class CapturedPages {
     }
 
     /// How many pages the commit has written so far.
-    var writtenPages: Int { written.count }
+    var writtenPages: Int { spool?.count ?? written.count }
+    /// Identifies the committed content.
+    var version: String { "\(identity)-\(revision)" }
     /// Whether the source lacks commits.
     var hasUnapplied: Bool { !committed.isEmpty || !cuts.isEmpty }
 
@@ -63,17 +73,34 @@ final class CapturedPages {
 
     func read(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws {
         if let page = written[page] { return bytes.copyBytes(from: page) }
+        if let spool, spool.contains(page) { return try spool.read(page, into: bytes) }
         guard page <= writtenCut else { return zero(bytes) }
         try readCommitted(page, into: bytes)
     }
 
-    func write(_ page: UInt32, _ bytes: UnsafeRawBufferPointer) {
-        written[page] = [UInt8](bytes)
+    func write(_ page: UInt32, _ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
+        if written.count >= Self.writtenPagesInMemoryMax, let spillDirectory { try spill(in: spillDirectory) }
+        if let spool { try spool.write(page, bytes) } else { written[page] = [UInt8](bytes) }
         writtenPageCount = max(writtenPageCount, page)
+    }
+
+    @discardableResult
+    private func spill(in directory: String) throws(DatabaseError) -> PageSpool {
+        if let spool { return spool }
+        let made = PageSpool(try ScratchFile(in: directory))
+        for (page, bytes) in written { try made.write(page, bytes) }
+        (spool, written) = (made, [:])
+        return made
+    }
+
+    /// Replaces the whole database with consecutive pages, as part of the commit that is being written.
+    func replace(with pages: PageSpool) {
+        (spool, written, writtenCut, writtenPageCount) = (pages, [:], 0, UInt32(pages.count))
     }
 
     func truncate(to count: UInt32) {
         for page in written.keys where page > count { written[page] = nil }
+        spool?.truncate(after: count)
         writtenPageCount = count
         writtenCut = min(writtenCut, count)
     }
@@ -102,18 +129,32 @@ final class CapturedPages {
     /// Forgets what was written since the last commit.
     func discard() {
         written = [:]
+        spool = nil
         writtenPageCount = pageCount
         writtenCut = pageCount
+    }
+
+    /// Hands over the written pages instead of committing them. This object keeps showing the old content.
+    func stage(in directory: String) throws(DatabaseError) -> StagedChange {
+        defer { discard() }
+        let pages = try spill(in: directory)
+        try pages.file.requireSpace(for: pages.count * PageDelta.pageBytes / 4 * 5)
+        return StagedChange(
+            pages, pagesBefore: pageCount, pagesAfter: writtenPageCount, lastKeptPage: writtenCut)
     }
 
     /// Makes what was written the state of the database.
     /// - Returns: nil if that is the state before.
     func commit() throws -> DatabaseChange? {
+        if let spool { for page in spool.pages { written[page] = try spool.read(page) } }
+        // A snapshot does not save truncated pages. Its export starts again.
+        if writtenPageCount < pageCount { snapshots = [] }
         var changes: [PageChange] = []
         for (page, bytes) in written.sorted(by: { $0.key < $1.key }) {
             let old = try committed[page]?.page ?? recent[page] ?? readCommitted(page)
             if let change = PageChange(page: page, from: old.bytes, hashed: old.hash, to: bytes) {
                 changes.append(change)
+                if !snapshots.isEmpty { snapshots = snapshots.filter { $0.preserve(page, old.bytes) } }
             }
         }
         guard !changes.isEmpty || writtenPageCount != pageCount else {

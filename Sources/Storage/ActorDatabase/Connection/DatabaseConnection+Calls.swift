@@ -39,19 +39,21 @@ extension DatabaseConnection {
     private func answer(
         _ call: CaptureCall, _ body: (CapturedPages) throws -> Void
     ) -> Int32 {
+        // Reading a page uses the state store's SQLite connection, which must never run out of memory.
+        let budget = apus_memory_budget_swap(nil)
+        defer { apus_memory_budget_swap(budget) }
         do {
             if faults?(call) == true { throw DatabaseError(.unavailable, "injected failure in \(call)") }
             try body(pages)
             return SQLITE_OK
         } catch {
-            failure =
-                failure
-                ?? DatabaseError(.unavailable, "cannot read the database pages: \(error)")
+            failure = failure ?? DatabaseError(pageFailure: error)
             return SQLITE_IOERR
         }
     }
 
     private func write(_ page: UInt32, _ bytes: UnsafeRawPointer?) -> Int32 {
+        guard !isClosing else { return SQLITE_IOERR }
         guard pages.writtenPages < max(1, limits.changedBytesMax / PageDelta.pageBytes) else {
             failure =
                 failure
@@ -64,7 +66,7 @@ extension DatabaseConnection {
             return SQLITE_IOERR
         }
         return answer(.write) {
-            $0.write(page, UnsafeRawBufferPointer(start: bytes, count: PageDelta.pageBytes))
+            try $0.write(page, UnsafeRawBufferPointer(start: bytes, count: PageDelta.pageBytes))
         }
     }
 
@@ -80,6 +82,12 @@ extension DatabaseConnection {
                 if StatementRules.makesTemporary(action, inDatabase: text(database)) {
                     connection.hasTemporary = true
                 }
+                let intent = StatementIntent(action: action, text(first), text(second))
+                if connection.isInScript, let intent {
+                    connection.intent = intent
+                    return intent.isEmulated ? SQLITE_IGNORE : SQLITE_OK
+                }
+                if intent == .foreignKeys(isOn: true) { return SQLITE_IGNORE }
                 let refusal = StatementRules.refusal(of: action, text(first), text(second))
                 if let refusal { connection.refusal = refusal }
                 return refusal == nil ? SQLITE_OK : SQLITE_DENY
@@ -88,8 +96,9 @@ extension DatabaseConnection {
         sqlite3_progress_handler(
             handle, 1_000,
             { context in
-                guard let deadline = DatabaseConnection.from(context)?.deadline else { return 0 }
-                return ContinuousClock.now < deadline ? 0 : 1
+                guard let connection = DatabaseConnection.from(context) else { return 0 }
+                if connection.isCancelled?() == true { return 1 }
+                return connection.deadline.map { ContinuousClock.now >= $0 } == true ? 1 : 0
             }, context)
         sqlite3_limit(handle, SQLITE_LIMIT_LENGTH, Int32(clamping: limits.valueBytesMax))
     }
@@ -128,5 +137,13 @@ extension DatabaseConnection {
         z = (z ^ z >> 30) &* 0xBF58_476D_1CE4_E5B9
         z = (z ^ z >> 27) &* 0x94D0_49BB_1331_11EB
         return z ^ z >> 31
+    }
+}
+
+extension DatabaseError {
+    /// Describes an error that occurred while reading or writing pages.
+    init(pageFailure error: any Error) {
+        self =
+            error as? DatabaseError ?? DatabaseError(.unavailable, "cannot read the database pages: \(error)")
     }
 }

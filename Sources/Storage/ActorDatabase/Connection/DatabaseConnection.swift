@@ -21,6 +21,17 @@ final class DatabaseConnection {
     /// Whether something was made that must not outlive the transaction.
     var hasTemporary = false
     var deadline: ContinuousClock.Instant?
+    var isCancelled: (@Sendable () -> Bool)?
+    /// While a `ScriptSession` runs.
+    var isInScript = false
+    /// What the last compiled statement of a script asks for.
+    var intent: StatementIntent?
+    /// Page writes fail from then on, so that closing does not roll back a bulk transaction page by page.
+    private(set) var isClosing = false
+    /// SQLite's allocations in the current transaction.
+    let budget = UnsafeMutablePointer<apus_memory_budget>.allocate(capacity: 1)
+    /// Nil if SQLite keeps all temporary data in memory.
+    private let scratchDirectory: String?
 
     private(set) var handle: OpaquePointer?
     private var capture: OpaquePointer?
@@ -42,16 +53,20 @@ final class DatabaseConnection {
     }
 
     init(
-        _ pages: CapturedPages, limits: DatabaseLimits, faults: ((CaptureCall) -> Bool)?
+        _ pages: CapturedPages, limits: DatabaseLimits, scratchDirectory: String?,
+        faults: ((CaptureCall) -> Bool)?
     ) throws(DatabaseError) {
         self.pages = pages
         self.limits = limits
         self.faults = faults
+        self.scratchDirectory = scratchDirectory
+        budget.initialize(
+            to: apus_memory_budget(used_bytes: 0, limit_bytes: Int64(limits.memoryBytesMax), is_exceeded: 0))
         // The connection is closed in deinit, so the pointer is never used after the object.
         let context = Unmanaged.passUnretained(self).toOpaque()
         var calls = Self.calls(context)
         isPrivileged = true
-        let code = apus_capture_open(&calls, &capture, &handle)
+        let code = apus_capture_open(&calls, scratchDirectory, &capture, &handle)
         guard code == SQLITE_OK else { throw failure ?? error(code, in: nil) }
         registerFunctions(context)
         watch(context)
@@ -60,10 +75,14 @@ final class DatabaseConnection {
         isPrivileged = false
     }
 
-    deinit { close() }
+    deinit {
+        close()
+        budget.deallocate()
+    }
 
     /// Closes the connection at once; it is not used after that.
     func close() {
+        isClosing = true
         for statement in statements.values { sqlite3_finalize(statement.handle) }
         statements = [:]
         if let capture { apus_capture_close(capture, handle) }
@@ -80,17 +99,31 @@ final class DatabaseConnection {
     /// Whether a transaction is open.
     var isInTransaction: Bool { sqlite3_get_autocommit(handle) == 0 }
 
+    func begin() throws(DatabaseError) {
+        budget.pointee.used_bytes = 0
+        try perform("BEGIN")
+    }
+
     /// Runs a statement of the node, which the rules for actors do not bind.
-    func perform(_ sql: String) throws(DatabaseError) {
+    /// - Returns: the first column of the first row, if there is one.
+    @discardableResult
+    func perform(_ sql: String, _ parameter: SQLValue? = nil) throws(DatabaseError) -> SQLValue? {
         let wasPrivileged = isPrivileged
         isPrivileged = true
         defer { isPrivileged = wasPrivileged }
         let (statement, _) = try take(sql, from: 0)
-        guard let statement else { return }
+        guard let statement else { return nil }
         defer { putBack(statement, for: sql) }
-        var code = SQLITE_ROW
-        while code == SQLITE_ROW { code = sqlite3_step(statement.handle) }
-        if code != SQLITE_DONE { throw error(code, in: sql) }
+        if let parameter, case let code = statement.bind(parameter, at: 1), code != SQLITE_OK {
+            throw error(code, in: sql)
+        }
+        var first: SQLValue?
+        while true {
+            let code = sqlite3_step(statement.handle)
+            if code == SQLITE_DONE { return first }
+            guard code == SQLITE_ROW else { throw error(code, in: sql) }
+            first = first ?? statement.value(at: 0)
+        }
     }
 
     // MARK: Statements
@@ -100,12 +133,14 @@ final class DatabaseConnection {
     /// - Returns: no statement if only blanks and comments are left.
     func take(_ sql: String, from start: Int) throws(DatabaseError) -> (PreparedStatement?, end: Int) {
         refusal = nil
+        intent = nil
         let key = StatementKey(sql: sql, isPrivileged: isPrivileged)
-        if start == 0, let known = statements[key], !known.isInUse {
+        // A script learns a statement's intent by compiling it.
+        if start == 0, isPrivileged || !isInScript, let known = statements[key], !known.isInUse {
             known.isInUse = true
             return (known, sql.utf8.count)
         }
-        guard !sql.utf8.contains(0) else {
+        guard start > 0 || !sql.utf8.contains(0) else {
             throw DatabaseError(.statement, "the statement contains a NUL byte")
         }
         var made: OpaquePointer?
@@ -160,7 +195,7 @@ final class DatabaseConnection {
         // Without a connection, SQLite would say that memory is short.
         let text = handle == nil ? sqlite3_errstr(code) : sqlite3_errmsg(handle)
         let message = text.map { String(cString: $0) } ?? "no error message"
-        let offset = Int(sqlite3_error_offset(handle))
+        let offset = handle == nil ? -1 : Int(apus_capture_error_offset(handle))
         var error = DatabaseError(
             .statement, message, statement: sql, offset: offset < 0 ? nil : start + offset, code: code)
         if let refusal {
@@ -177,9 +212,21 @@ final class DatabaseConnection {
         case SQLITE_TOOBIG:
             error.reason = .limit
             error.message = "a string, blob or row exceeds the limit of \(limits.valueBytesMax) bytes"
+        case SQLITE_INTERRUPT where isCancelled?() == true:
+            error.reason = .unavailable
+            error.message = "the statement was cancelled"
         case SQLITE_INTERRUPT:
             error.reason = .limit
             error.message = "the statement timed out after \(limits.statementTime ?? .zero)"
+        case SQLITE_NOMEM where budget.pointee.is_exceeded != 0,
+            SQLITE_IOERR where budget.pointee.is_exceeded != 0:
+            error.reason = .limit
+            error.message = """
+                the transaction needs more than \(limits.memoryBytesMax) bytes of memory; process fewer rows \
+                at once, or add an index that avoids sorting
+                """
+        case SQLITE_IOERR where apus_capture_scratch_error(capture) != 0:
+            error = ScratchFile.error(apus_capture_scratch_error(capture), in: scratchDirectory ?? "")
         case SQLITE_CORRUPT, SQLITE_NOTADB: error.reason = .damaged
         default: if Self.isFatal(code) { error.reason = .unavailable }
         }

@@ -66,7 +66,10 @@ final class PreparedStatement {
         case SQLITE_TEXT:
             guard let base = sqlite3_column_text(handle, column) else { return .text("") }
             let count = Int(sqlite3_column_bytes(handle, column))
-            return .text(String(decoding: UnsafeBufferPointer(start: base, count: count), as: UTF8.self))
+            let bytes = UnsafeBufferPointer(start: base, count: count)
+            // SQLite does not validate text. Returning the bytes keeps them exact, and fails to decode as a
+            // string.
+            return String(validating: bytes, as: UTF8.self).map { .text($0) } ?? .blob(Array(bytes))
         case SQLITE_BLOB:
             guard let base = sqlite3_column_blob(handle, column) else { return .blob([]) }
             let count = Int(sqlite3_column_bytes(handle, column))

@@ -30,9 +30,11 @@ enum StatementRules {
             return switch name {
             case "foreign_keys":
                 """
-                foreign keys are always enforced; use PRAGMA defer_foreign_keys = ON to check them at the \
-                end of the turn
+                foreign keys are always enforced in a turn; to rebuild a table, use a migration or \
+                `apus sql --write`
                 """
+            case "writable_schema":
+                "PRAGMA writable_schema cannot be set; to load this dump, use `apus actors import`"
             case "user_version":
                 "PRAGMA user_version cannot be set: it counts the migrations that the database has had"
             default: "PRAGMA \(name) cannot be set: the node chooses how it keeps the database"
@@ -41,12 +43,14 @@ enum StatementRules {
         }
     }
 
-    /// Whether the action makes something that lives as long as the connection.
+    /// Whether the action may create something that lives as long as the connection.
     static func makesTemporary(_ action: Int32, inDatabase name: String?) -> Bool {
         switch action {
         case SQLITE_CREATE_TEMP_TABLE, SQLITE_CREATE_TEMP_INDEX, SQLITE_CREATE_TEMP_VIEW,
             SQLITE_CREATE_TEMP_TRIGGER:
             true
+        // SQLite reports `CREATE TRIGGER temp.name ON main.table` as a trigger of the main database.
+        case SQLITE_CREATE_TRIGGER: true
         case SQLITE_CREATE_VTABLE: name?.lowercased() == "temp"
         default: false
         }

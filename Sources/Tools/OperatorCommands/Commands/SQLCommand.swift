@@ -7,33 +7,33 @@ import SQLValues
 /// SQL on the database of one actor.
 struct SQLCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "sql", abstract: "Performs SQL on an actor's own database.",
+        commandName: "sql", abstract: "Run SQL on an actor's database.",
         usage: "apus sql [--write] [--json | --csv] <kind> <key> ... <sql>",
         discussion: """
             apus sql agent a-1 "SELECT role, content FROM messages ORDER BY id DESC LIMIT 5"
 
-            Without a statement, the tables are shown. The statement - is read from the standard input.
-            It may only read, unless --write is given: then it is a turn of the actor, durable when the
-            command ends, and its code is not told.
-            In CSV, texts that a spreadsheet would take for formulas begin with an apostrophe.
+            Omit the SQL to show the schema. Pass - to read a script from standard input.
+            The SQL is read-only unless you pass --write. A write is one transaction, which is durable when
+            the command exits. The actor's code is not notified.
+            In CSV output, text that a spreadsheet would run as a formula is prefixed with an apostrophe.
             """)
 
     @OptionGroup var common: CommonOptions
 
-    @Flag(help: "Let the statement change the database.")
+    @Flag(help: "Allow the SQL to modify the database.")
     var write = false
 
     @Flag(help: "Print comma-separated values.")
     var csv = false
 
-    @Argument(help: "The kind of the actor, or KIND/KEY as in lists.")
+    @Argument(help: "The actor's kind, or KIND/KEY.")
     var kind: String
 
-    @Argument(help: "The key of the actor, a word for each of its parts; then the statement.")
+    @Argument(help: "The actor's key, one argument for each part, followed by the SQL.")
     var words: [String] = []
 
     func validate() throws {
-        if csv, common.json { throw ValidationError("--json and --csv exclude each other") }
+        if csv, common.json { throw ValidationError("--json and --csv cannot be combined") }
         do throws(AddressError) { _ = try address } catch { throw ValidationError(error.description) }
     }
 
@@ -50,24 +50,43 @@ struct SQLCommand: AsyncParsableCommand {
     private var statement: String? {
         get throws {
             guard isWhole || words.count > 1, let last = words.last else { return nil }
-            guard last == "-" else { return last }
-            return String(decoding: try FileHandle.standardInput.readToEnd() ?? Data(), as: UTF8.self)
+            if last == "-" {
+                let input = try FileHandle.standardInput.readToEnd() ?? Data()
+                return try SQLScriptText.text(of: [UInt8](input), from: "the script")
+            }
+            guard last.unicodeScalars.contains("\u{FFFD}") else { return last }
+            // Swift has replaced invalid bytes in the arguments, so only the originals tell.
+            for case let argument? in UnsafeBufferPointer(
+                start: CommandLine.unsafeArgv, count: Int(CommandLine.argc))
+            where String(validatingCString: argument) == nil {
+                throw SQLScriptText.notUTF8("the command", line: 1)
+            }
+            return last
         }
     }
 
     func run() async throws {
-        let (address, statement) = (try address, try statement)
+        let address = try address
         try await common.perform { node in
-            guard let statement else {
+            guard let statement = try statement else {
                 let bytes = try await node.get("/actors/\(address)/database")
                 let database: DatabaseDocuments.Description = try node.decode(from: bytes)
                 if common.json { return Console.print(json: bytes) }
                 return Console.print(DatabaseText.describe(database))
             }
-            let query = DatabaseDocuments.Query(sql: statement, write: write ? true : nil)
-            let bytes = try await node.post("/actors/\(address)/database/query", query)
-            let result: DatabaseDocuments.Result = try node.decode(from: bytes)
+            let bytes: [UInt8]
+            do throws(OperatorFailure) {
+                bytes = try await node.query(statement, on: address, write: write)
+            } catch {
+                guard case .refused(let refusal) = error, refusal.code == "too_large",
+                    let limit = refusal.metadata["limit"].flatMap({ Int($0) }),
+                    statement.utf8.count > limit / 2
+                else { throw error }
+                throw OperatorFailure.ended(
+                    "\(refusal.message); split the script, or load a dump with `apus actors import`")
+            }
             if common.json { return Console.print(json: bytes) }
+            let result = DatabaseText.restoringReals(in: try node.decode(from: bytes), from: bytes)
             if csv { return print(DatabaseText.csv(result), terminator: "") }
             Console.print(DatabaseText.table(result, .automatic))
         }

@@ -131,7 +131,7 @@ package struct NodeConnection: Sendable {
         try await send(method, path, body, key: nil, within: Self.answerTimeMax)
     }
 
-    private func send(
+    func send(
         _ method: HTTPMethod, _ path: String, _ body: [UInt8], key: String?, within time: Duration
     ) async throws(OperatorFailure) -> [UInt8] {
         let reply: HTTPReply

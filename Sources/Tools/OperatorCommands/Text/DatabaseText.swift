@@ -1,3 +1,4 @@
+import ClientProtocol
 import Foundation
 import SQLValues
 
@@ -9,9 +10,40 @@ package enum DatabaseText {
         return [size] + database.schema.map { ($0.sql ?? "-- \($0.type) \($0.name)") + ";" }
     }
 
+    /// `JSONDecoder` reads `2.0` as an integer. This takes the numbers from the JSON text again.
+    package static func restoringReals(
+        in result: DatabaseDocuments.Result, from json: [UInt8]
+    ) -> DatabaseDocuments.Result {
+        func elements(_ place: Range<Int>?) -> [Range<Int>] {
+            place.flatMap { try? JSONScanner.elements(json.span, in: $0) } ?? []
+        }
+        guard let members = try? JSONSlice.members(of: json.span) else { return result }
+        var exact = result
+        exact.rows = result.rows.map { rows in
+            zip(rows, elements(members["rows"]?.place)).map { row, place in
+                zip(row, elements(place)).map { $0.isNumber ? SQLValue(jsonNumber: json[$1]) ?? $0 : $0 }
+            }
+        }
+        exact.earlier = result.earlier.map { earlier in
+            zip(earlier, elements(members["earlier"]?.place)).map {
+                restoringReals(in: $0, from: Array(json[$1]))
+            }
+        }
+        return exact
+    }
+
     package static func table(_ result: DatabaseDocuments.Result, _ style: Style) -> [String] {
-        if let changed = result.changedRows { return ["\(changed) row\(changed == 1 ? "" : "s") changed"] }
-        guard let columns = result.columns, let rows = result.rows, !rows.isEmpty else { return ["no rows"] }
+        var lines = (result.earlier ?? []).flatMap { table($0, style) + [""] }
+        if let columns = result.columns, !columns.isEmpty {
+            lines += table(columns, result.rows ?? [], style)
+        }
+        if let changed = result.changedRows {
+            return lines + ["\(changed) row\(changed == 1 ? "" : "s") changed"]
+        }
+        return result.rows?.isEmpty == false ? lines : lines + ["no rows"]
+    }
+
+    private static func table(_ columns: [String], _ rows: [[SQLValue]], _ style: Style) -> [String] {
         let isNumber = columns.indices.map { column in
             rows.allSatisfy { row in
                 switch row[column] {
@@ -20,7 +52,8 @@ package enum DatabaseText {
                 }
             }
         }
-        var table = TextTable(zip(columns, isNumber).map { (title: $0, side: $1 ? .right : .left) })
+        var table = TextTable(
+            zip(columns, isNumber).map { (title: printable($0), side: $1 ? .right : .left) })
         for row in rows {
             table.add(row.map { TextTable.Cell(printable(text(of: $0)), $0 == .null ? .faint : nil) })
         }
@@ -64,7 +97,8 @@ package enum DatabaseText {
             }
         }
         let lines = [(result.columns ?? []).map(cell)] + rows
-        return lines.map { $0.joined(separator: ",") + "\r\n" }.joined()
+        let earlier = (result.earlier ?? []).map { csv($0) + "\r\n" }
+        return (earlier + lines.map { $0.joined(separator: ",") + "\r\n" }).joined()
     }
 
     private static func cell(_ text: String) -> String {

@@ -1,0 +1,77 @@
+/// Runs scripts so that they neither lose rows to a table rebuild nor leave a foreign key dangling.
+struct ScriptRunner {
+    private let connection: DatabaseConnection
+    private let access: ActorDatabase.Access
+    private let isMigration: Bool
+    private var needsForeignKeyCheck = false
+
+    init(on connection: DatabaseConnection, access: ActorDatabase.Access, isMigration: Bool) {
+        (self.connection, self.access, self.isMigration) = (connection, access, isMigration)
+    }
+
+    /// Runs a script with foreign keys on, except while it drops a table or turns them off itself.
+    ///
+    /// Many tools assume that foreign keys are off, which is SQLite's default. If a script shows signs of
+    /// that, it is run again with foreign keys off, and that result is kept if no reference is left dangling.
+    mutating func run(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
+        try connection.perform("SAVEPOINT apus_script")
+        var session: ScriptSession
+        do throws(DatabaseError) {
+            session = try attempt(sql, allowsForeignKeys: true)
+        } catch {
+            let mayNeedKeysOff = error.reason == .statement || error.message.hasPrefix("FOREIGN KEY")
+            guard isMigration, mayNeedKeysOff, let repeated = try repeatWithoutForeignKeys(sql) else {
+                throw error
+            }
+            session = repeated
+        }
+        // The cascade may have come from emptying the table that the script rebuilds.
+        if session.hasDroppedParent, session.hasCascaded {
+            if let repeated = try repeatWithoutForeignKeys(sql) {
+                session = repeated
+            } else {
+                try connection.perform("ROLLBACK TO apus_script")
+                session = try attempt(sql, allowsForeignKeys: true)
+            }
+        }
+        try connection.perform("RELEASE apus_script")
+        needsForeignKeyCheck = needsForeignKeyCheck || session.needsForeignKeyCheck
+        return session.result
+    }
+
+    /// Checks the foreign keys if any script ran without them. Call it after the last script.
+    func finish() throws(DatabaseError) {
+        if needsForeignKeyCheck, access == .write { try checkForeignKeys() }
+    }
+
+    private func attempt(_ sql: SQL, allowsForeignKeys: Bool) throws(DatabaseError) -> ScriptSession {
+        let session = ScriptSession(
+            on: connection, allowsForeignKeys: allowsForeignKeys, collectsRows: !isMigration)
+        try session.run(sql, access: access)
+        return session
+    }
+
+    /// - Returns: nil if the script does not work without foreign keys.
+    private func repeatWithoutForeignKeys(_ sql: SQL) throws(DatabaseError) -> ScriptSession? {
+        guard connection.isInTransaction, connection.failure == nil else { return nil }
+        try connection.perform("ROLLBACK TO apus_script")
+        do throws(DatabaseError) {
+            let session = try attempt(sql, allowsForeignKeys: false)
+            try checkForeignKeys()
+            return session
+        } catch {
+            guard error.reason == .statement || error.reason == .constraint else { throw error }
+            return nil
+        }
+    }
+
+    private func checkForeignKeys() throws(DatabaseError) {
+        let sql = """
+            SELECT printf('%s of "%s" references a missing row of "%s"',
+                coalesce('row ' || violation.rowid, 'a row'), violation."table", violation.parent)
+            FROM pragma_foreign_key_check AS violation LIMIT 1
+            """
+        guard case .text(let violation)? = try connection.perform(sql) else { return }
+        throw DatabaseError(.constraint, "FOREIGN KEY constraint failed: \(violation)")
+    }
+}

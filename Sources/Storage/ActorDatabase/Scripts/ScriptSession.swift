@@ -1,0 +1,95 @@
+import CSQLite
+
+/// One execution of a script that was written for a standalone SQLite file, such as a migration or a dump.
+///
+/// The script's transactions become savepoints, and its connection settings last until it ends. `DROP TABLE`
+/// never triggers foreign key actions, because scripts drop a table in order to rebuild it.
+final class ScriptSession {
+    private let connection: DatabaseConnection
+    /// False if foreign keys are off for the whole script.
+    private let allowsForeignKeys: Bool
+    private var enforcesForeignKeys: Bool
+    private var hasBegun = false
+    private var hasSettings = false
+
+    let collectsRows: Bool
+    var result = DatabaseDocuments.Result()
+    /// Whether some statement ran without immediate foreign key checks.
+    private(set) var needsForeignKeyCheck: Bool
+    /// Whether a table was dropped that a foreign key refers to.
+    private(set) var hasDroppedParent = false
+    /// Whether a foreign key action or a trigger changed rows while foreign keys were on.
+    private(set) var hasCascaded = false
+
+    init(on connection: DatabaseConnection, allowsForeignKeys: Bool, collectsRows: Bool) {
+        self.connection = connection
+        self.allowsForeignKeys = allowsForeignKeys
+        self.collectsRows = collectsRows
+        enforcesForeignKeys = allowsForeignKeys
+        needsForeignKeyCheck = !allowsForeignKeys
+    }
+
+    func run(_ sql: SQL, access: ActorDatabase.Access) throws(DatabaseError) {
+        connection.isInScript = true
+        connection.enforceForeignKeys(enforcesForeignKeys)
+        defer {
+            connection.isInScript = false
+            connection.enforceForeignKeys(true)
+            if hasSettings {
+                _ = try? connection.perform("PRAGMA defer_foreign_keys = OFF")
+                _ = try? connection.perform("PRAGMA legacy_alter_table = OFF")
+            }
+        }
+        let changes = try StatementRun(sql, on: connection, access: access, .script(self)).perform { _ in }
+        guard !hasBegun else {
+            throw DatabaseError(.statement, "the script has a BEGIN without a COMMIT; it may be truncated")
+        }
+        if access == .write {
+            (result.changedRows, result.lastRowId) = (changes.changedRows, changes.lastRowID)
+        }
+    }
+
+    /// Called after a statement is compiled and before it runs.
+    func prepare(for intent: StatementIntent) throws(DatabaseError) {
+        switch intent {
+        case .begin:
+            guard !hasBegun else { throw DatabaseError(.statement, "cannot BEGIN within a transaction") }
+            try connection.perform("SAVEPOINT apus_begin")
+            hasBegun = true
+        case .commit, .rollback:
+            guard hasBegun else { throw DatabaseError(.statement, "COMMIT or ROLLBACK without a BEGIN") }
+            if intent == .rollback { try connection.perform("ROLLBACK TO apus_begin") }
+            try connection.perform("RELEASE apus_begin")
+            hasBegun = false
+        case .foreignKeys(let isOn):
+            enforcesForeignKeys = isOn && allowsForeignKeys
+            if !isOn { needsForeignKeyCheck = true }
+            connection.enforceForeignKeys(enforcesForeignKeys)
+        // Turning defer_foreign_keys off makes SQLite forget the violations that it has counted.
+        case .temporarySetting: (hasSettings, needsForeignKeyCheck) = (true, true)
+        case .tuning: break
+        case .dropTable(let name):
+            guard try isReferenced(name) else { return }
+            (hasDroppedParent, needsForeignKeyCheck) = (true, true)
+            connection.enforceForeignKeys(false)
+        }
+    }
+
+    /// Called after a statement has run.
+    /// - Parameter indirectChanges: the number of rows that triggers and foreign key actions changed.
+    func finish(_ intent: StatementIntent?, indirectChanges: Int64) {
+        if case .dropTable = intent {
+            connection.enforceForeignKeys(enforcesForeignKeys)
+        } else if enforcesForeignKeys, indirectChanges > 0 {
+            hasCascaded = true
+        }
+    }
+
+    private func isReferenced(_ table: String) throws(DatabaseError) -> Bool {
+        let sql = """
+            SELECT 1 FROM sqlite_schema AS child, pragma_foreign_key_list(child.name) AS reference
+            WHERE child.type = 'table' AND reference."table" = ? COLLATE NOCASE LIMIT 1
+            """
+        return try connection.perform(sql, .text(table)) != nil
+    }
+}

@@ -1,0 +1,44 @@
+import CSQLite
+
+/// What a statement of a script asks for, as SQLite's authorizer reports it while compiling the statement.
+enum StatementIntent: Equatable {
+    case begin, commit, rollback
+    case foreignKeys(isOn: Bool)
+    /// A pragma that is allowed until the end of the script.
+    case temporarySetting
+    /// A pragma that only tunes how a file is stored.
+    case tuning
+    case dropTable(String)
+
+    private static let tuningPragmas: Set = [
+        "journal_mode", "synchronous", "busy_timeout", "cache_size", "temp_store", "mmap_size", "page_size",
+        "locking_mode", "wal_autocheckpoint", "wal_checkpoint", "journal_size_limit",
+    ]
+
+    init?(action: Int32, _ first: String?, _ second: String?) {
+        switch (action, first?.lowercased()) {
+        case (SQLITE_TRANSACTION, "begin"): self = .begin
+        case (SQLITE_TRANSACTION, "commit"): self = .commit
+        case (SQLITE_TRANSACTION, "rollback"): self = .rollback
+        case (SQLITE_DROP_TABLE, _): self = .dropTable(first ?? "")
+        case (SQLITE_PRAGMA, let name?):
+            guard let value = second?.lowercased() else { return nil }
+            switch name {
+            case "foreign_keys":
+                self = .foreignKeys(isOn: ["on", "true", "yes"].contains(value) || Int(value) ?? 0 != 0)
+            case "defer_foreign_keys", "legacy_alter_table": self = .temporarySetting
+            case _ where Self.tuningPragmas.contains(name): self = .tuning
+            default: return nil
+            }
+        default: return nil
+        }
+    }
+
+    /// Whether SQLite compiles the statement to nothing, because `ScriptSession` handles it.
+    var isEmulated: Bool {
+        switch self {
+        case .begin, .commit, .rollback, .foreignKeys, .tuning: true
+        case .temporarySetting, .dropTable: false
+        }
+    }
+}

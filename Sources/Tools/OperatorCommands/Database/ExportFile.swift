@@ -1,0 +1,40 @@
+import Foundation
+
+/// Writes an exported database next to its destination, and replaces the destination when it is complete.
+final class ExportFile {
+    private let path: String
+    private let partial: String
+    private let file: FileHandle
+
+    init(path name: String) throws(OperatorFailure) {
+        let path = URL(filePath: name).resolvingSymlinksInPath().path
+        let partial = path + ".\(UUID().uuidString.prefix(8)).partial"
+        let descriptor = open(partial, O_WRONLY | O_CREAT | O_EXCL, 0o666)
+        guard descriptor >= 0 else { throw Self.systemFailure(path) }
+        (self.path, self.partial) = (path, partial)
+        file = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
+    }
+
+    deinit { unlink(partial) }
+
+    /// Writing at offset 0 discards what was written before.
+    func write(_ bytes: Data, at offset: Int) throws(OperatorFailure) {
+        do {
+            if offset == 0 { try file.truncate(atOffset: 0) }
+            try file.write(contentsOf: bytes)
+        } catch { throw .ended("cannot write \(path): \(error.localizedDescription)") }
+    }
+
+    func finish() throws(OperatorFailure) {
+        guard fsync(file.fileDescriptor) == 0 else { throw Self.systemFailure(path) }
+        // SQLite would apply the log of the replaced database to the new file.
+        for suffix in ["-wal", "-shm", "-journal"] where unlink(path + suffix) != 0 && errno != ENOENT {
+            throw Self.systemFailure(path + suffix)
+        }
+        guard rename(partial, path) == 0 else { throw Self.systemFailure(path) }
+    }
+
+    private static func systemFailure(_ path: String) -> OperatorFailure {
+        .ended("cannot write \(path): \(String(cString: strerror(errno)))")
+    }
+}
