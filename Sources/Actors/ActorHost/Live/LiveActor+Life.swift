@@ -21,7 +21,7 @@ extension LiveActor {
         instance = enter(.state) { kind.makeInstance(key: address.key, database: database) }
         let inputBytes = input?.count ?? 0
         var (_, turn) = try performTurn(.hook("onCreate"), others: inputBytes) {
-            if !kind.migrations.isEmpty { try database.migrate(kind.migrations) }
+            if !kind.migrations.isEmpty { try DatabaseMigrator(actor: self).migrateNewActor() }
             return ((), try instance.create(input: input, now: time))
         }
         let made = turn.operations.byteCount + inputBytes
@@ -111,7 +111,7 @@ extension LiveActor {
     /// Whether nothing happens but waiting.
     var isQuiet: Bool {
         phase == .awake && turn == nil && actions.isEmpty && waiters.isEmpty && (isRunEnded || run.isWaiting)
-            && log.isCommitted && !readsRequests
+            && log.isCommitted && !readsRequests && !database.isTransferring(at: now)
     }
 
     /// Whether something runs that a change of owner would cut off.
@@ -154,6 +154,7 @@ extension LiveActor {
     /// here, and belongs to whoever owns the partition next. Nothing more is recorded or told.
     func lose() {
         phase = .lost
+        database.cancelBulk()
         for request in takeParkedRequests() { request.reply(.failure(.notOwner)) }
         for body in takeParkedMessages() { body() }
         closeRun()
