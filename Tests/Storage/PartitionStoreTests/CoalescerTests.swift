@@ -83,12 +83,23 @@ private struct NaiveTables {
         if random.next() % 12 == 0 {
             operations.append(.deleteRange(.page, from: [], through: [UInt8](repeating: 0xFF, count: 32)))
         }
+        if operations.isEmpty, random.next() % 3 == 0 { operations += pageItems(pages, &random) }
         for _ in 0..<Int.random(in: 1...5, using: &random) { operations.append(operation(&random)) }
         if random.next() % 20 == 0 { operations.append(.destroy) }
         while random.next() % 2 == 0 { operations.append(.ofPartition(item(&random))) }
         let id = actor ?? log.end.position.next.rawValue
         for operation in operations { naive.apply(operation, to: id) }
         return log.turn(actor, operations)
+    }
+
+    /// Writes and deletes pages directly, as a restore and a change that spans several records do.
+    private func pageItems(_ pages: [[UInt8]: [UInt8]], _ random: inout SplitMix64) -> [TurnOperation] {
+        guard let count = try? PageItems.count(pages[PageItems.countID]), count > 0 else { return [] }
+        let id = PageItems.id(of: UInt32.random(in: 1...count, using: &random))
+        let page = [UInt8](repeating: UInt8(random.next() & 255), count: PageDelta.pageBytes)
+        return [
+            random.next() % 3 == 0 ? .deleteRange(.page, from: id, through: id) : .put(.page, id: id, page)
+        ]
     }
 
     /// A commit that fits the pages that an actor has.

@@ -103,6 +103,11 @@ package final class TrialNode<R: Registry>: Sendable {
         crash()
     }
 
+    /// Changes the host's settings, starting with the next restart.
+    package func configure(_ change: @Sendable (inout HostSettings) -> Void) {
+        settings.withLock { change(&$0) }
+    }
+
     /// Starts other code on the same store.
     /// - Parameter paused: kinds whose runs stand still from then on.
     package func deploy(_ registry: some Registry, pausing paused: Set<String> = []) throws {
