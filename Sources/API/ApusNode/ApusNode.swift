@@ -53,6 +53,7 @@ public enum ApusNode {
             dataDirectory: command.data, host: command.listen.host, port: command.listen.port,
             cluster: command.membership.configuration)
         try command.threads.apply(to: &configuration)
+        configuration.formatVersion = try command.upgrades.formatVersion
         configuration.gateway.origins = try command.origins
         configuration.gateway.servesInspector = !command.noInspector
         configuration.gateway.secure = try command.secure.listener

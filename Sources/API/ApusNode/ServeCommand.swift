@@ -45,6 +45,8 @@ struct ServeCommand: ParsableCommand {
 
     @OptionGroup(title: "In a cluster") var membership: ClusterOptions
 
+    @OptionGroup(title: "Upgrades") var upgrades: UpgradeOptions
+
     @OptionGroup(title: "Threads") var threads: ThreadOptions
 
     @Option(name: .customLong("idle-seconds"), help: "Idle time until an actor leaves memory, for all kinds.")

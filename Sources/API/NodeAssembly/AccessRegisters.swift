@@ -4,6 +4,7 @@ import ClientGateway
 import ClientProtocol
 import ClusterMembership
 import DurableFiles
+import Identifiers
 import PartitionStore
 import PlacementCore
 import Synchronization
@@ -84,14 +85,7 @@ final class ClusterAccess: AccessRegister {
                 """,
                 group: "node")
         }
-        guard map.constants.formats.hasAccess else {
-            throw ActorError(
-                "no_tokens",
-                """
-                this cluster was bootstrapped by a release that cannot store tokens; use the operator \
-                token
-                """, group: "access")
-        }
+        guard map.constants.formats.hasAccess else { throw .upgradePending("managing tokens", needs: .v2) }
         let outcomes: [Outcome]
         do { outcomes = try await control.propose(commands) } catch {
             throw ActorError(

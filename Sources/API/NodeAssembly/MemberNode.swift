@@ -158,6 +158,7 @@ public final class MemberNode: Sendable {
             consensusDirectory: directory.consensusDirectory)
         member.dialFrom = settings.cluster.dialFrom
         member.formats = membership.constants.formats
+        member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings
         return try await ClusterMember.start(
             member, store: store, logger: settings.logger,
@@ -250,4 +251,6 @@ private struct MemberControl: ControlPlane {
         await member.routes(after: version, within: limit)
     }
     func views() async -> [NodeID: MemberView] { await member.gossip.views() }
+    func formatUpgrade() async -> FormatUpgrade? { await member.formats.upgrade }
+    func requestFormatUpgrade() async { await member.formats.requestUpgrade() }
 }

@@ -19,6 +19,9 @@ public struct NodeConfiguration: Sendable {
     public var stopTimeout: Duration
     /// Nil for a node alone.
     public var cluster: ClusterConfiguration?
+    /// The newest format version that the data is raised to automatically. Set an older version to keep the
+    /// option of rolling back to the release that supports it.
+    public var formatVersion = FormatVersion.current
     /// The clock of actors and their timers. Tests replace it to control time.
     package var clock: any HostClock = SystemClock()
 
@@ -89,10 +92,12 @@ public final class Node: Sendable {
         for slip in kinds.flatMap(\.slips) { logger.warning("\(slip)") }
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
         storage.polls = configuration.settings.polls
+        storage.formatVersion = configuration.formatVersion
         let store = try PartitionStore.open(storage)
         let host = ActorHost(
-            kinds: kinds, store: SingleNodeStore(store), clock: configuration.clock,
-            settings: configuration.settings, logger: logger, onFailure: onFailure)
+            kinds: kinds, store: SingleNodeStore(store, unmarkedVersion: configuration.formatVersion),
+            clock: configuration.clock, settings: configuration.settings, logger: logger, onFailure: onFailure
+        )
         do {
             await host.ready()
             let access = try AccessFile(directory: configuration.dataDirectory)

@@ -6,9 +6,15 @@ import PartitionStore
 /// and nobody else can have changed what it reads.
 package final class SingleNodeStore: StoreOnDisk {
     package let base: PartitionStore
+    package let formatVersion: FormatVersion
 
-    /// - Parameter base: opened and not started.
-    package init(_ base: PartitionStore) { self.base = base }
+    /// - Parameters:
+    ///   - base: opened and not started.
+    ///   - unmarkedVersion: the format version to write if the directory has no mark.
+    package init(_ base: PartitionStore, unmarkedVersion: FormatVersion = .v2) {
+        self.base = base
+        formatVersion = base.markedVersion ?? min(unmarkedVersion, .v2)
+    }
 
     package var backlogBytes: Int { base.backlogBytes }
     package var startsEmptyLogs: Bool { false }

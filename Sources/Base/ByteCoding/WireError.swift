@@ -38,3 +38,15 @@ public enum WireError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 }
+
+extension WireError {
+    /// Whether the bytes use a version or a tag that this program does not know. If their checksum is valid,
+    /// a newer release wrote them.
+    public var isUnknownFormat: Bool {
+        switch self {
+        case .version(_, let found, let newest): found > newest
+        case .unknown: true
+        default: false
+        }
+    }
+}

@@ -393,6 +393,7 @@ extension ClusterOperation {
         case "move": .move
         case "drain": .drain
         case "leave": .leave
+        case "upgrade": .upgrade
         default: nil
         }
     }

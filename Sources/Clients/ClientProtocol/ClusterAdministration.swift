@@ -18,6 +18,8 @@ public enum ClusterOperation: Hashable, Sendable {
     case admit
     case down, promote, move
     case drain, leave
+    /// Raises the cluster's format version.
+    case upgrade
 }
 
 /// The membership of a node that was started alone: there is none.

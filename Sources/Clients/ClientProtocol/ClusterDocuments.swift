@@ -26,6 +26,22 @@ public struct ClusterDocument: Hashable, Sendable, Codable {
     public var partitionsWithoutOwner: Int?
     /// No copy in sync is there.
     public var partitionsOffline: Int?
+    /// The newest formats that the cluster stores and sends.
+    public var formatVersion: Int?
+    public var releases: [NodeRelease]?
+
+    /// The program that one node runs.
+    public struct NodeRelease: Hashable, Sendable, Codable {
+        public var node: UInt64
+        /// Absent if the node is down or unreachable.
+        public var release: String?
+        /// Absent if the release is unknown or does not report it.
+        public var supportedFormatVersion: Int?
+        /// The value of the node's `--keep-format-version`, if it prevents an automatic raise.
+        public var keptFormatVersion: Int?
+
+        public init(node: UInt64) { self.node = node }
+    }
 
     public init(member: Bool, message: String? = nil) {
         self.member = member

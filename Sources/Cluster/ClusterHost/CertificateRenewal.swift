@@ -55,6 +55,9 @@ actor CertificateRenewal {
         }
         // The map does not say which member has the authority's key.
         for node in maps.map?.nodes ?? [] where node.isUp && node.id != me {
+            // Release 0.1 closes the connection on this frame, and only version 1 can have such members.
+            let protocolVersion = await transport.peer(node.id, on: .bulk)?.version ?? 1
+            guard maps.formatVersion >= .v2 || protocolVersion >= 2 else { continue }
             await send(ClusterFrames.renewal, [request.der], to: node.id)
         }
     }
@@ -83,7 +86,6 @@ actor CertificateRenewal {
     }
 
     private func send(_ kind: FrameKind, _ parts: [[UInt8]], to node: NodeID) async {
-        // A release that does not know the frame ends the connection: on this lane that costs least.
         _ = await transport.send(Frame(kind, RenewalFrame.encode(parts)), to: node, on: .bulk)
     }
 }

@@ -7,6 +7,7 @@ enum ClusterFrames {
     static let raft = FrameKind(rawValue: 18)
     static let handover = FrameKind(rawValue: 19)
     static let gossip = FrameKind(rawValue: 20)
+    static let formatStatus = FrameKind(rawValue: 21)
     static let replication = FrameKind(rawValue: 24)
     static let call = FrameKind(rawValue: 32)
     static let answer = FrameKind(rawValue: 33)
@@ -19,11 +20,12 @@ enum ClusterFrames {
 
     static let entries: [FrameCatalog.Entry] = [
         FrameCatalog.Entry(controlRequest, "control.request", on: [.control]),
-        FrameCatalog.Entry(controlReply, "control.reply", on: [.control]),
+        FrameCatalog.Entry(controlReply, "control.reply", on: [.control], mayBeLarge: true),
         FrameCatalog.Entry(raft, "control.raft", on: [.control]),
         FrameCatalog.Entry(handover, "control.handover", on: [.control]),
         FrameCatalog.Entry(gossip, "gossip", on: [.control]),
-        FrameCatalog.Entry(replication, "replication", on: [.data]),
+        FrameCatalog.Entry(formatStatus, "format.status", on: [.control], since: 2),
+        FrameCatalog.Entry(replication, "replication", on: [.data], mayBeLarge: true),
         FrameCatalog.Entry(call, "call", on: [.data]),
         FrameCatalog.Entry(answer, "call.answer", on: [.data]),
         FrameCatalog.Entry(messages, "messages", on: [.data]),

@@ -39,6 +39,10 @@ public struct MemberConfiguration: Sendable {
     public var replication = ReplicationSettings()
     /// What the cluster's nodes write, as it was founded.
     public var formats = FormatVersions(journal: 1, map: 1)
+    /// The newest format version that the cluster may reach without an operator's command.
+    public var automaticFormatVersion = FormatVersion.current
+    /// For tests: the mesh protocol of an older release.
+    package var protocolVersions = ProtocolVersions.current
     public var mesh = MeshSettings()
     /// How others are watched.
     public var gossip = SwimSettings()
@@ -61,6 +65,21 @@ public struct MemberConfiguration: Sendable {
 }
 
 extension MemberConfiguration {
+    fileprivate func transport(
+        for identity: StoreIdentity, using generator: inout SystemRandomNumberGenerator
+    ) throws -> MeshConfiguration {
+        var transport = MeshConfiguration(
+            NodeIdentity(
+                cluster: identity.cluster, node: identity.node, incarnation: identity.incarnation,
+                store: identity.store, constants: MapConstants(identity.ring), versions: protocolVersions,
+                process: generator.next(upperBound: .max) + 1),
+            security: .mutualTLS(credentials), catalog: try FrameCatalog(ClusterFrames.entries),
+            seed: generator.next())
+        transport.settings = mesh
+        transport.dialFrom = dialFrom
+        return transport
+    }
+
     /// All that is on the way to one replica together fits into the queue of its node: what the mesh does not
     /// take is sent again only after a while.
     fileprivate func replication(for ring: HashRing) -> ReplicationSettings {
@@ -102,6 +121,8 @@ public final class ClusterMember: Sendable {
     public let gossip: GossipDriver
     /// Takes requests for any actor of the cluster.
     public let service: ClusterService
+    /// Tracks the members' releases and raises the format version.
+    public let formats: FormatDriver
     /// Where the mesh listens.
     public let meshAddress: MeshAddress
     private let carrier: MeshCarrier
@@ -116,8 +137,9 @@ public final class ClusterMember: Sendable {
         control: ControlDriver, service: ClusterService, meshAddress: MeshAddress, replicas: ReplicaLoop,
         store: ReplicationDriver,
         host: any PartitionHost, carrier: MeshCarrier, gossip: GossipDriver, router: MeshEventRouter,
-        stopTimeout: Duration
+        formats: FormatDriver, stopTimeout: Duration
     ) {
+        self.formats = formats
         self.carrier = carrier
         self.gossip = gossip
         self.control = control
@@ -142,18 +164,11 @@ public final class ClusterMember: Sendable {
         makeHost: (ReplicationDriver, any PartitionCarrier) -> any PartitionHost,
         onFailure: @escaping @Sendable (MemberFailure) -> Void
     ) async throws -> ClusterMember {
+        try store.mark(with: configuration.formats.version)
         let identity = store.identity
         var generator = SystemRandomNumberGenerator()
         let router = MeshEventRouter(logger)
-        var mesh = MeshConfiguration(
-            NodeIdentity(
-                cluster: identity.cluster, node: identity.node, incarnation: identity.incarnation,
-                store: identity.store, constants: MapConstants(identity.ring),
-                process: generator.next(upperBound: .max) + 1),
-            security: .mutualTLS(configuration.credentials),
-            catalog: try FrameCatalog(ClusterFrames.entries), seed: generator.next())
-        mesh.settings = configuration.mesh
-        mesh.dialFrom = configuration.dialFrom
+        let mesh = try configuration.transport(for: identity, using: &generator)
         let transport = try MeshTransport(mesh, on: EventLoop(name: "apus-mesh")) { _, event in
             router.handle(event)
         }
@@ -176,7 +191,7 @@ public final class ClusterMember: Sendable {
             let replicas = ReplicaLoop(
                 store, control: control, settings: configuration.replication(for: identity.ring),
                 rules: configuration.rules, logger: logger, onFailure: { failure.tell($0) })
-            let driver = ReplicationDriver(replicas, formats: configuration.formats)
+            let driver = try ReplicationDriver(replicas, maps: control.maps, formats: configuration.formats)
             let carrier = MeshCarrier(
                 transport, maps: control.maps, me: identity.node, seed: generator.next(upperBound: 1 << 32),
                 logger: logger)
@@ -195,11 +210,15 @@ public final class ClusterMember: Sendable {
             await transport.schedule(after: ClusterService.tick, every: ClusterService.tick) { _ in
                 router.ticked()
             }
+            let formats = FormatDriver(
+                control, store: store, automatic: configuration.automaticFormatVersion, logger: logger)
+            router.connect(formats)
+            await formats.start()
             await replicas.start()
             await control.start()
             return ClusterMember(
                 control: control, service: service, meshAddress: address, replicas: replicas, store: driver,
-                host: host, carrier: carrier, gossip: gossip, router: router,
+                host: host, carrier: carrier, gossip: gossip, router: router, formats: formats,
                 stopTimeout: configuration.stopTimeout)
         } catch {
             await transport.close()
@@ -227,7 +246,14 @@ public final class ClusterMember: Sendable {
                 Controller(me: replica, settings: $0, planner: Planner(limits: configuration.moves))
             }, seed: seed,
             logger: logger, persistIncarnation: { try store.recordIncarnation($0.incarnation) },
-            onRegistered: { router.registered($0, $1) }, onMap: { router.mapChanged($0) },
+            onRegistered: { router.registered($0, $1) },
+            onMap: { map in
+                // A node that joined during a raise, or a former disk that returns, is not marked yet.
+                do throws(StoreError) { try store.mark(with: map.formatVersion) } catch {
+                    return failure.tell(.store(error))
+                }
+                router.mapChanged(map)
+            },
             onHandover: { router.handOver($0, $1, $2) },
             onFailure: { failure.tell($0) })
         return try ControlDriver(setup, store: consensus, transport: transport)
@@ -271,6 +297,7 @@ public final class ClusterMember: Sendable {
 
     private func leave() async {
         await router.renewal?.stop()
+        await formats.stop()
         service.stop()
         await service.exchange.stop()
         await carrier.stop()

@@ -7,6 +7,7 @@ import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport
+import PartitionStore
 import PlacementCore
 import Synchronization
 import TimeAndChance
@@ -286,6 +287,9 @@ public actor ControlDriver: ControlPlane {
 
     private func take(_ output: ControlServer.Output) {
         guard !hasEnded else { return }
+        if let error = output.unknownFormat {
+            return fail(.store(.unknownFormat(what: "the control log", detail: "\(error)")))
+        }
         if let fault = output.fault { return fail(.consensus("\(fault)")) }
         if !output.writes.isEmpty { writer.append(output.writes) }
         for message in output.messages {

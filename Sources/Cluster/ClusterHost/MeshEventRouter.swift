@@ -20,6 +20,7 @@ final class MeshEventRouter: Sendable {
         var gossip: GossipDriver
         var host: any PartitionHost
         var renewal: CertificateRenewal?
+        var formats: FormatDriver?
     }
 
     private let lines = Mutex<Lines?>(nil)
@@ -61,6 +62,8 @@ final class MeshEventRouter: Sendable {
     }
 
     func connect(_ renewal: CertificateRenewal) { lines.withLock { $0?.renewal = renewal } }
+
+    func connect(_ formats: FormatDriver) { lines.withLock { $0?.formats = formats } }
 
     var renewal: CertificateRenewal? { connected?.renewal }
 
@@ -122,6 +125,8 @@ final class MeshEventRouter: Sendable {
             lines.control.assumeIsolated { $0.receivedHandovers(frame, from: peer) }
         case ClusterFrames.gossip:
             lines.gossip.assumeIsolated { $0.received(frame, from: peer) }
+        case ClusterFrames.formatStatus:
+            lines.formats?.assumeIsolated { $0.received(frame, from: peer) }
         case ClusterFrames.replication:
             lines.replicas.assumeIsolated { $0.received(frame, from: peer) }
         case ClusterFrames.snapshot, ClusterFrames.snapshotAnswer:

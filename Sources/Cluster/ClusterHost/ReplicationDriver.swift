@@ -15,11 +15,20 @@ public final class ReplicationDriver: StoreOnDisk {
     package let base: PartitionStore
     let replicas: ReplicaLoop
     private let inbox: ReplicaWorkQueue
-    package let formatVersion: FormatVersion
+    private let maps: MapBoard
+    private let versionInUse: FormatVersion
 
-    /// - Parameter formats: what the cluster's nodes write.
-    init(_ replicas: ReplicaLoop, formats: FormatVersions) {
-        formatVersion = formats.journal >= FormatVersions.journalWithStateEdits ? .current : .v1
+    package var formatVersion: FormatVersion { max(maps.formatVersion, versionInUse) }
+
+    /// - Parameter formats: the cluster's formats when this node became a member.
+    init(_ replicas: ReplicaLoop, maps: MapBoard, formats: FormatVersions) throws(StoreError) {
+        self.maps = maps
+        // A cluster that stores such data runs release 0.2 or newer, whatever its partition map contains.
+        if formats.version < .v2, try replicas.store.containsVersion2Data() {
+            versionInUse = .v2
+        } else {
+            versionInUse = formats.version
+        }
         base = replicas.store
         inbox = replicas.inbox
         self.replicas = replicas

@@ -133,6 +133,7 @@ public final class ClusterAdministrator: ClusterAdministration {
         case .move: return try Self.json(try await commands.move(try Self.read(body)))
         case .drain: return try Self.json(try await commands.drain(try Self.read(body)))
         case .leave: return try Self.json(try await commands.leave(try Self.read(body)))
+        case .upgrade: return try Self.json(try await UpgradeCommand(control: control).perform())
         case .admit: return try Self.json(try await admit(try Self.read(body), admission))
         case .tokens: return try Self.json(try await tokens(admission))
         case .createToken: return try Self.json(try await createToken(try Self.read(body), admission))
@@ -165,6 +166,9 @@ public final class ClusterAdministrator: ClusterAdministration {
         }
         document.leader = await control.leader()?.rawValue
         document.describe(map)
+        if let upgrade = await control.formatUpgrade() {
+            document.releases = map.nodes.map { ClusterDocument.NodeRelease($0.id, upgrade.program(of: $0)) }
+        }
         document.message = map.onlyVoterWarning(at: now)
         if let time = await control.timeWithoutMajority() {
             document.isOutdated = true

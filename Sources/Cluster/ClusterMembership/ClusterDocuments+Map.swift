@@ -7,6 +7,7 @@ extension ClusterDocument {
     /// Adds what the map says.
     mutating func describe(_ map: ClusterMap) {
         mapVersion = map.version.rawValue
+        formatVersion = Int(map.formatVersion.rawValue)
         replicationFactor = map.settings.replicationFactor
         inSyncMin = map.settings.inSyncMin
         nodes = map.nodes.count

@@ -25,9 +25,17 @@ public protocol ControlPlane: Sendable {
 
     /// What the node thinks of the others; empty while it does not know.
     func views() async -> [NodeID: MemberView]
+
+    /// The node's knowledge of the members' releases; nil if it has none.
+    func formatUpgrade() async -> FormatUpgrade?
+
+    /// Starts raising the format version. The map shows the result.
+    func requestFormatUpgrade() async
 }
 
 extension ControlPlane {
     public func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? { nil }
     public func views() async -> [NodeID: MemberView] { [:] }
+    public func formatUpgrade() async -> FormatUpgrade? { nil }
+    public func requestFormatUpgrade() async {}
 }

@@ -64,5 +64,5 @@ public struct MembershipRecord: Hashable, Sendable {
 
 extension FormatVersions {
     /// The newest formats that this program reads, and what a cluster that it founds writes.
-    public static let ofThisProgram = FormatVersions(journal: journalWithStateEdits, map: mapWithAccess)
+    public static let ofThisProgram = FormatVersions(.current)
 }

@@ -1,3 +1,4 @@
+import ByteCoding
 import ConsensusCore
 import Identifiers
 import PlacementCore
@@ -27,6 +28,8 @@ public struct ControlServer: Sendable {
         public var hasMapChanged = false
         /// The process must stop (R14).
         public var fault: Raft.Fault?
+        /// Set together with `fault` if the cause is a log entry or a snapshot from a newer release.
+        public var unknownFormat: WireError?
     }
 
     /// Requests that wait for the log, at the most; more are refused.
@@ -189,12 +192,11 @@ public struct ControlServer: Sendable {
 
     private mutating func restore(_ snapshot: Raft.Snapshot, _ output: inout Output) {
         let disabled = state.disabled
-        // What a voter made is decodable by every voter; anything else is damage that a checksum missed.
-        guard let restored = try? ClusterState.decode(snapshot.state) else {
+        do throws(WireError) { state = try ClusterState.decode(snapshot.state) } catch {
+            if error.isUnknownFormat { output.unknownFormat = error }
             output.fault = .committedEntryContradicted(snapshot.position.index)
             return
         }
-        state = restored
         state.disabled = disabled
         if let map = state.map { log.append(.snapshot(map)) }
         output.hasMapChanged = true
@@ -207,7 +209,9 @@ public struct ControlServer: Sendable {
         var outcome = ControlReply.Body.votersChanged
         if case .command(let bytes) = entry.payload {
             // An entry of a newer format would be proposed only after all voters read it.
-            guard let commands = try? ClusterEntry.decode(bytes) else {
+            let commands: ClusterEntry
+            do throws(WireError) { commands = try ClusterEntry.decode(bytes) } catch {
+                if error.isUnknownFormat { output.unknownFormat = error }
                 output.fault = .committedEntryContradicted(entry.index)
                 return
             }

@@ -29,6 +29,13 @@ public struct Frame: Hashable, Sendable {
     /// A whole frame, header included.
     public static let bytesMax = 16 << 20
     public static let payloadBytesMax = bytesMax - headerBytes
+    /// From protocol version 2 on, the limit for frame kinds whose content cannot be split.
+    public static let largePayloadBytesMax = 1 << 30
+
+    /// The largest payload that a peer accepts.
+    static func payloadBytesMax(of peer: MeshPeer) -> Int {
+        peer.version >= 2 ? largePayloadBytesMax : payloadBytesMax
+    }
 
     public var kind: FrameKind
     public var payload: [UInt8]

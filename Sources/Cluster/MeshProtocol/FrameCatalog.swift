@@ -1,3 +1,5 @@
+import Identifiers
+
 /// Which kinds of frames a node knows, who owns them, and on which lane they travel.
 ///
 /// The mesh does not read what is inside of a frame; this table only keeps two users off one number, and a
@@ -8,8 +10,17 @@ public struct FrameCatalog: Hashable, Sendable {
         /// For errors and logs, such as `consensus.append`.
         public var name: String
         public var lanes: Set<MeshLane>
+        /// The first protocol version with this kind. The mesh does not send it to older peers.
+        public var since: UInt32
+        /// Whether its payload may exceed `Frame.payloadBytesMax`, if the peer accepts large frames.
+        public var mayBeLarge: Bool
 
-        public init(_ kind: FrameKind, _ name: String, on lanes: Set<MeshLane>) {
+        public init(
+            _ kind: FrameKind, _ name: String, on lanes: Set<MeshLane>, since: UInt32 = 1,
+            mayBeLarge: Bool = false
+        ) {
+            self.since = since
+            self.mayBeLarge = mayBeLarge
             self.kind = kind
             self.name = name
             self.lanes = lanes
@@ -46,6 +57,18 @@ public struct FrameCatalog: Hashable, Sendable {
     }
 
     public func entry(of kind: FrameKind) -> Entry? { entries[Int(kind.rawValue)] }
+
+    /// Why the peer could not read the frame; nil if it can.
+    func objection(to frame: Frame, for peer: MeshPeer) -> String? {
+        let size = frame.payload.count
+        if peer.version < ProtocolVersions.current.newest, let entry = entry(of: frame.kind),
+            peer.version < entry.since
+        {
+            return "node \(peer.node.rawValue) runs an older release that cannot read \(entry.name) frames"
+        }
+        guard size > Frame.payloadBytesMax(of: peer) else { return nil }
+        return "a frame has a payload of \(size) bytes, the limit is \(Frame.payloadBytesMax(of: peer))"
+    }
 
     /// Why a frame of that kind may not travel on the lane; nil if it may.
     public func objection(to kind: FrameKind, on lane: MeshLane) -> String? {

@@ -11,8 +11,10 @@ public struct ProtocolVersions: Hashable, Sendable {
         self.newest = newest
     }
 
-    /// What this program speaks.
-    public static let current = ProtocolVersions(oldest: 1, newest: 1)
+    /// The protocol of releases 0.1 and 0.2.
+    public static let first = ProtocolVersions(oldest: 1, newest: 1)
+    /// What this program speaks. Version 2 adds format status frames and large frames.
+    public static let current = ProtocolVersions(oldest: 1, newest: 2)
 
     /// The newest version that both speak.
     public func common(with other: Self) -> UInt32? {
@@ -54,7 +56,7 @@ public struct NodeIdentity: Hashable, Sendable {
 
     public init(
         cluster: ClusterID, node: NodeID, incarnation: Incarnation, store: StoreID, constants: MapConstants,
-        versions: ProtocolVersions = .current, process: UInt64 = 0
+        versions: ProtocolVersions = .first, process: UInt64 = 0
     ) {
         self.cluster = cluster
         self.node = node

@@ -76,7 +76,7 @@ struct Link: Sendable {
         phase = .open(peer)
         openedAt = now
         deadlines.enter(.open, now: now)
-        decoder.payloadBytesMax = Frame.payloadBytesMax
+        decoder.payloadBytesMax = Frame.payloadBytesMax(of: peer)
         decoder.lane = peer.lane
         queue.become(peer.lane, limits: settings.queue(of: peer.lane))
     }

@@ -6,7 +6,9 @@ extension MeshCore {
         _ frame: Frame, to node: NodeID, on lane: MeshLane
     ) -> (SendOutcome, [MeshEffect]) {
         if let objection = catalog.objection(to: frame.kind, on: lane) { return (.invalid(objection), []) }
-        guard frame.payload.count <= Frame.payloadBytesMax else {
+        guard
+            frame.payload.count <= Frame.payloadBytesMax || catalog.entry(of: frame.kind)?.mayBeLarge == true
+        else {
             let limit = "the limit is \(Frame.payloadBytesMax)"
             return (.invalid("a frame has a payload of \(frame.payload.count) bytes, \(limit)"), [])
         }
@@ -14,6 +16,7 @@ extension MeshCore {
         else {
             return (.notConnected, [])
         }
+        if let objection = catalog.objection(to: frame, for: peer) { return (.invalid(objection), []) }
         // Behind others it goes out with them: whoever is at writing them asks until nothing is left.
         let flush = links[id]?.queue.hasUnfilled == false ? [MeshEffect.flush(id)] : []
         switch links[id]?.queue.offer(frame) {

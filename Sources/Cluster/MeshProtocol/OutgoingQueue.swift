@@ -64,9 +64,10 @@ public struct OutgoingQueue: Sendable {
     /// Appends a frame, unless the queue is at its bound.
     public mutating func offer(_ frame: Frame) -> Offer {
         let bytes = frame.byteCount
-        guard isEmpty || pendingBytes + bytes <= limits.bytesMax && pendingFrames < limits.framesMax else {
-            return .full
-        }
+        // A busy connection may never be empty, so a large frame only waits for the low mark.
+        let fits =
+            bytes > Frame.bytesMax ? pendingBytes <= limits.lowBytes : pendingBytes + bytes <= limits.bytesMax
+        guard isEmpty || fits && pendingFrames < limits.framesMax else { return .full }
         push(frame)
         guard !isAboveHighMark, pendingBytes >= limits.highBytes else { return .taken }
         isAboveHighMark = true

@@ -6,7 +6,8 @@ public struct ClusterMap: Hashable, Sendable {
     public static let nodesMax = 4096
 
     public internal(set) var version: MapVersion
-    public let constants: ClusterConstants
+    /// Only the formats change, when the format version is raised.
+    public internal(set) var constants: ClusterConstants
     public internal(set) var settings: ClusterSettings
     public internal(set) var settingsRevision = Revision(rawValue: 0)
     public internal(set) var voters: VoterList
@@ -16,6 +17,9 @@ public struct ClusterMap: Hashable, Sendable {
     public internal(set) var partitions: [PartitionState]
     /// The tokens of clients and operators. Always empty in a cluster whose map has no place for them.
     public internal(set) var access = AccessBook()
+
+    /// The newest formats that members may write and send. It never decreases.
+    public var formatVersion: FormatVersion { constants.formats.version }
 
     public subscript(node: NodeID) -> NodeState? { index(of: node).map { nodes[$0] } }
 

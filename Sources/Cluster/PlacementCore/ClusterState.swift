@@ -109,6 +109,8 @@ public struct ClusterState: Hashable, Sendable {
             try transition.changeSettings(to: settings, revision)
         case .grantAccess(let grant): try transition.grantAccess(grant)
         case .revokeAccess(let digest): transition.revokeAccess(digest)
+        case .raiseFormatVersion(let version, let members):
+            try transition.raiseFormatVersion(to: version, members: members)
         }
         return .accepted
     }

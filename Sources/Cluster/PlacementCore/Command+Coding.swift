@@ -32,6 +32,7 @@ extension Command: WireValue {
         case initialize = 1
         case register, confirm, nodeDown, drain, leave, changeInSync, promote, forcePromote, addLearner
         case removeReplica, setTargets, changeVoters, changeSettings, grantAccess, revokeAccess
+        case raiseFormatVersion
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
@@ -74,6 +75,10 @@ extension Command: WireValue {
             self = .changeSettings(try ClusterSettings(from: &reader), try Revision(from: &reader))
         case .grantAccess: self = .grantAccess(try AccessGrant(from: &reader))
         case .revokeAccess: self = .revokeAccess(digest: try reader.blob())
+        case .raiseFormatVersion:
+            self = .raiseFormatVersion(
+                try FormatVersion(from: &reader),
+                members: try reader.values("members", limit: ClusterMap.nodesMax))
         }
     }
 
@@ -112,11 +117,15 @@ extension Command: WireValue {
         case .revokeAccess(let digest):
             write(.revokeAccess)
             writer.blob(digest)
+        case .raiseFormatVersion(let version, let members):
+            write(.raiseFormatVersion, version)
+            writer.values(members)
         }
     }
 }
 
 extension DownEvidence: WireValue {}
+extension FormatVersion: WireValue {}
 extension AccessGrant: WireValue {}
 
 extension Registration: WireValue {

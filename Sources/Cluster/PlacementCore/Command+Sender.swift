@@ -20,7 +20,7 @@ extension Command {
             return epoch == entry.epoch && (entry.owner.map { $0.node == sender } ?? true)
         case .addLearner, .removeReplica, .changeVoters: return false
         case .initialize, .drain, .leave, .promote, .forcePromote, .setTargets, .changeSettings, .grantAccess,
-            .revokeAccess:
+            .revokeAccess, .raiseFormatVersion:
             return true
         }
     }

@@ -50,6 +50,9 @@ public enum Command: Hashable, Sendable {
     case grantAccess(AccessGrant)
     /// - Parameter digest: of the token.
     case revokeAccess(digest: [UInt8])
+    /// Raises the cluster's format version, if the cluster still consists of exactly these members. Each of
+    /// them has marked its data directory with the version (`FormatUpgrade`).
+    case raiseFormatVersion(FormatVersion, members: [ReplicaID])
 }
 
 /// What a process says when it starts.

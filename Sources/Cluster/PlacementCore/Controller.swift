@@ -123,6 +123,9 @@ public struct Controller: Sendable {
 
     // MARK: Grants
 
+    /// The most grants in one entry, so that it stays below the size that the consensus log accepts.
+    private static let grantsMax = 16_384
+
     /// - Returns: also whether there is a partition that waits for a grant, this one or an earlier.
     private mutating func grants(
         _ map: ClusterMap, _ reports: (PartitionID) -> [LogReport]
@@ -139,6 +142,7 @@ public struct Controller: Sendable {
             guard partition.inSync.contains(where: map.isLive) else { continue }
             let counts = owned ?? map.ownedCounts()
             owned = counts
+            guard commands.count < Self.grantsMax else { break }
             guard let life = map.candidates(for: partition, reports: reports(id), owned: counts).first,
                 let command = map.promotion(of: id, to: life)
             else { continue }
@@ -183,7 +187,8 @@ public struct Controller: Sendable {
             pending[move.partition] = (move.revision, now + patience)
         }
         return (commands.isEmpty ? [] : [.propose(commands)])
-            + handovers.sorted { $0.key < $1.key }.map { .ask($0.key, $0.value) }
+            + handovers.sorted { $0.key < $1.key }
+            .map { .ask($0.key, Array($0.value.prefix(Handover.countMax))) }
     }
 
     /// - Returns: nil if there is nobody to ask, or who was asked has not done it in time.

@@ -11,6 +11,7 @@ public enum MapChange: Hashable, Sendable {
     case partition(PartitionID, PartitionState)
     case access(AccessGrant)
     case accessRevoked(digest: [UInt8])
+    case formatVersion(FormatVersion)
 }
 
 /// What one log entry changed.
@@ -85,6 +86,7 @@ extension MapChange: WireValue {
         case 5: self = .partition(try PartitionID(from: &reader), try PartitionState(from: &reader))
         case 6: self = .access(try AccessGrant(from: &reader))
         case 7: self = .accessRevoked(digest: try reader.blob())
+        case 8: self = .formatVersion(try FormatVersion(from: &reader))
         case let tag: throw .unknown(what: "map change", value: UInt64(tag))
         }
     }
@@ -114,6 +116,9 @@ extension MapChange: WireValue {
         case .accessRevoked(let digest):
             writer.byte(7)
             writer.blob(digest)
+        case .formatVersion(let version):
+            writer.byte(8)
+            version.encode(into: &writer)
         }
     }
 }

@@ -25,7 +25,13 @@ public struct MapFollower: Hashable, Sendable {
         switch update {
         case .snapshot(let newer):
             if let map {
-                guard map.constants == newer.constants else { return .contradiction("another cluster") }
+                let (known, offered) = (map.constants, newer.constants)
+                guard known.cluster == offered.cluster, known.ring == offered.ring else {
+                    return .contradiction("another cluster")
+                }
+                guard offered.formats.canRead(known.formats) else {
+                    return .contradiction("the format version decreased")
+                }
                 for (number, (old, new)) in zip(map.partitions, newer.partitions).enumerated()
                 where old != new && !new.isNewer(than: old) {
                     return .contradiction("partition \(number) went back")
@@ -52,6 +58,8 @@ extension ClusterMap {
     fileprivate func breach(of change: MapChange) -> String? {
         switch change {
         case .settings, .voters, .access, .accessRevoked: return nil
+        case .formatVersion(let version):
+            return version > formatVersion ? nil : "the format version did not increase"
         case .node(let node):
             guard let old = self[node.id], old.incarnation > node.incarnation else { return nil }
             return "node \(node.id.rawValue) went back"
@@ -78,6 +86,7 @@ extension ClusterMap {
         case .partition(let id, let partition): partitions[Int(id.rawValue)] = partition
         case .access(let grant): access.add(grant)
         case .accessRevoked(let digest): access.remove(digest)
+        case .formatVersion(let version): constants.formats = FormatVersions(version)
         }
     }
 }

@@ -15,6 +15,7 @@ struct Transition {
     private var changedNodes: [NodeID] = []
     private var haveSettingsChanged = false
     private var haveVotersChanged = false
+    private var haveFormatsChanged = false
     private var accessChanges: [MapChange] = []
 
     init(_ map: ClusterMap, disabled: DisabledRules, time: Timestamp) {
@@ -66,6 +67,13 @@ struct Transition {
         haveVotersChanged = true
     }
 
+    mutating func raiseFormatVersion(to version: FormatVersion, members: [ReplicaID]) throws(Refusal) {
+        guard version > map.formatVersion else { return }
+        guard members == map.nodes.map(\.replica) else { throw .staleVersion(map.version) }
+        map.constants.formats = FormatVersions(version)
+        haveFormatsChanged = true
+    }
+
     mutating func grantAccess(_ grant: AccessGrant) throws(Refusal) {
         guard grant.isValid, map.constants.formats.hasAccess else { throw .invalid }
         for old in map.access.expired(at: time) { revokeAccess(old.digest) }
@@ -80,6 +88,7 @@ struct Transition {
     /// Gives the map its new version if anything changed, and says what.
     mutating func finish(at index: UInt64) -> MapDelta? {
         var changes: [MapChange] = []
+        if haveFormatsChanged { changes.append(.formatVersion(map.formatVersion)) }
         if haveSettingsChanged { changes.append(.settings(map.settings, map.settingsRevision)) }
         if haveVotersChanged { changes.append(.voters(map.voters)) }
         for node in Set(changedNodes).sorted() { changes.append(map[node].map { .node($0) } ?? .left(node)) }

@@ -23,7 +23,8 @@ extension Opening {
                 var generator = Chance(next64: configuration.random)
                 return StoreIdentity(
                     cluster: .random(using: &generator), node: NodeID(rawValue: 1),
-                    store: .random(using: &generator), incarnation: Incarnation(rawValue: 1), ring: ring)
+                    store: .random(using: &generator), incarnation: Incarnation(rawValue: 1), ring: ring
+                ).marked(with: configuration.formatVersion)
             }
         }
         if let member = configuration.member {
@@ -49,6 +50,7 @@ extension Opening {
             throw .damaged(what: "the identity file", detail: "the incarnation counter is at its maximum")
         }
         identity.incarnation.rawValue += 1
+        identity = identity.marked(with: configuration.formatVersion)
         try DurableFile.replace(identityPath, with: IdentityFile.encode(identity))
         return identity
     }

@@ -34,6 +34,7 @@ struct Opening {
         let tables = TableSet(
             partitionCount: configuration.partitionCount, parts: partsPath,
             openMax: configuration.openTablesMax)
+        tables.markedVersion = identity.markedVersion
         let incoming = IncomingTables(directory: directory + "/incoming", parts: partsPath)
         try incoming.recover { () throws(StoreError) in
             try RecoveredJournal.open(directory: lanePath, configuration: configuration)

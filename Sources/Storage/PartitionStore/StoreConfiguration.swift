@@ -9,6 +9,9 @@ public struct StoreConfiguration: Sendable {
     /// Other nodes have replicas of the logs: what the tables lack when the directory is opened may yet be
     /// cut off, so it waits for `commit`. Without replicas, everything in the journal is committed.
     public var isReplicated = false
+    /// The format version that a single node raises its directory to when it opens it. A member's directory
+    /// follows its cluster instead.
+    public var formatVersion = FormatVersion.current
     /// A group commit takes no further record once it holds this many bytes; one larger record still goes
     /// alone.
     public var batchBytesMax = 1 << 20

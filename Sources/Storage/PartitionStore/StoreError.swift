@@ -10,6 +10,8 @@ public enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
     case damaged(what: String, detail: String)
     /// A newer version of this program wrote the directory.
     case newerFormat(what: String, found: Int, newest: Int)
+    /// Intact bytes contain a record type or an operation that only a newer release knows.
+    case unknownFormat(what: String, detail: String)
     /// The configuration contradicts the directory or itself.
     case configuration(String)
     /// The operating system refused something.
@@ -35,6 +37,8 @@ public enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
             \(what) has format \(found), but this program supports formats up to \(newest); run the newer \
             release
             """
+        case .unknownFormat(let what, let detail):
+            "\(what) was written by a newer release (\(detail)); start this node with that release"
         case .configuration(let reason):
             "\(reason); correct the configuration"
         case .io(let operation, let path, let reason):

@@ -69,7 +69,7 @@ package struct StoreExamination: Sendable {
         do { try body(&self) } catch {
             switch error {
             case .io, .full, .readOnly, .closed, .locked: throw error
-            case .damaged, .newerFormat, .configuration: break
+            case .damaged, .newerFormat, .unknownFormat, .configuration: break
             }
             // People look for what is there, not for its copy.
             faults.append(error.description.replacingOccurrences(of: scratch, with: directory + "/lanes/0"))
@@ -94,6 +94,7 @@ package struct StoreExamination: Sendable {
                 throw StoreError.damaged(
                     what: what, detail: answer ?? "SQLite's integrity check returned no result")
             }
+            _ = try StateFile.version(of: file, what: what)
             let rows = try file.statement(
                 """
                 SELECT appliedEpoch, appliedPosition, appliedHash, appliedTime, (SELECT count(*) FROM actor) \

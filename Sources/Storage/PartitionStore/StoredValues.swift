@@ -18,6 +18,9 @@ public struct StoreIdentity: Hashable, Sendable {
     /// Counts the starts of the node's process; durable before it is used.
     public var incarnation: Incarnation
     public var ring: HashRing
+    /// The format version that the directory is marked with; older programs refuse to open it. Directories
+    /// below version 3 have no mark.
+    public var markedVersion: FormatVersion?
 
     public init(
         _ role: Role = .alone, cluster: ClusterID, node: NodeID, store: StoreID, incarnation: Incarnation,

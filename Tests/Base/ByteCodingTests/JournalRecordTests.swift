@@ -105,11 +105,11 @@ struct JournalRecordTests {
         }
     }
 
-    @Test func aLengthAboveTheLimitIsRefusedBeforeTheBodyIsRead() {
+    @Test func aLengthBeyondTheEndIsRefusedBeforeTheBodyIsRead() {
         var bytes = Self.sample.encoded().bytes
         bytes[40...43] = [1, 0, 0, 1]
         reseal(&bytes)
-        #expect(throws: WireError.tooLong(what: "journal record", count: 16_777_217, limit: 16_777_216)) {
+        #expect(throws: WireError.truncated) {
             try Self.decode(bytes)
         }
     }

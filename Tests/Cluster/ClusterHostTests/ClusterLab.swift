@@ -22,6 +22,7 @@ final class ClusterLab: Sendable {
     let cluster = ClusterID(high: 0xC0, low: 0xFFEE)
     let ring: HashRing
     let settings: ClusterSettings
+    private let formats: FormatVersions
     private let authority: ClusterAuthority
     private let seeds = Mutex<[Peer]>([])
     private let failures = Mutex<[Int: MemberFailure]>([:])
@@ -38,7 +39,11 @@ final class ClusterLab: Sendable {
 
     /// Lays out the directories: the first node has founded the cluster and is its only voter, the others
     /// were given their numbers.
-    init(members: Int = 3, partitions: Int = 4, settings: ClusterSettings = ClusterSettings()) throws {
+    init(
+        members: Int = 3, partitions: Int = 4, settings: ClusterSettings = ClusterSettings(),
+        formatVersion: FormatVersion = .current
+    ) throws {
+        formats = FormatVersions(formatVersion)
         var generator = SystemRandomNumberGenerator()
         let name = "apus-cluster-\(UInt64.random(in: 0...(.max), using: &generator))"
         directory = FileManager.default.temporaryDirectory.appendingPathComponent(name).path
@@ -82,7 +87,7 @@ final class ClusterLab: Sendable {
 
     private func found(_ members: Int) throws {
         let profile = NodeProfile(meshAddress: "127.0.0.1:1", clientAddress: "")
-        let constants = ClusterConstants(cluster: cluster, ring: ring, formats: FormatVersions.ofThisProgram)
+        let constants = ClusterConstants(cluster: cluster, ring: ring, formats: formats)
         var commands: [Command] = [
             .initialize(constants, settings, store: Self.store(1), profile)
         ]
@@ -123,6 +128,7 @@ final class ClusterLab: Sendable {
         rules: ReplicationRules = .all, journalBytesMax: Int? = nil, decides: Bool = true,
         detects: Bool = false, asksOwners: Bool = true, gossip: SwimSettings = SwimSettings(),
         onFailure: @escaping @Sendable (MemberFailure) -> Void = { _ in },
+        configure: (inout MemberConfiguration) -> Void = { _ in },
         host: (ReplicationDriver, any PartitionCarrier) -> any PartitionHost
     ) async throws -> ClusterMember {
         let node = Self.node(number)
@@ -139,10 +145,11 @@ final class ClusterLab: Sendable {
         configuration.controller?.awaitTicks = 20
         configuration.controller?.stableTicks = 5
         configuration.replication = replication
-        configuration.formats = .ofThisProgram
+        configuration.formats = formats
         configuration.rules = rules
         configuration.gossip = gossip
         configuration.stopTimeout = .seconds(20)
+        configure(&configuration)
         var disk = StoreConfiguration(directory: path(number), member: identity(number))
         if let journalBytesMax { disk.journalBytesMax = journalBytesMax }
         let store = try PartitionStore.open(disk)

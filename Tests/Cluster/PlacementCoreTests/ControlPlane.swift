@@ -145,7 +145,9 @@ struct ControlPlane {
             #expect(isUnchanged && applied.update == nil, sentence)
         }
         guard let old = before.map, let new = state.map else { return }
-        #expect(old.constants == new.constants, "R16 \(sentence)")
+        var constants = old.constants
+        if new.formatVersion > old.formatVersion { constants.formats = new.constants.formats }
+        #expect(constants == new.constants, "R16 \(sentence)")
         #expect((old.version == new.version) == (applied.update == nil), sentence)
         #expect(applied.update == nil || new.version.rawValue == state.appliedIndex, sentence)
         for node in new.nodes {

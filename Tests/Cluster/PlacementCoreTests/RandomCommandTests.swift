@@ -148,6 +148,7 @@ struct RandomCommandTests {
         case .changeSettings: 14
         case .grantAccess: 15
         case .revokeAccess: 16
+        case .raiseFormatVersion: 17
         }
     }
 }

@@ -20,6 +20,14 @@ extension FuzzTarget {
             ? nil : "a reply changed on its way: \(reply)"
     }
 
+    /// An accepted status decodes to the same value after it is encoded again.
+    public static let formatStatus = FuzzTarget(
+        "FormatStatus", corpus: [FormatStatus(release: "0.3.0", supported: .v3, automatic: .v2).encoded()]
+    ) { bytes in
+        guard let status = try? FormatStatus.decode(bytes) else { return nil }
+        return (try? FormatStatus.decode(status.encoded())) == status ? nil : "a status changed: \(status)"
+    }
+
     private static let life = NodeLife(
         node: NodeID(rawValue: 1), incarnation: Incarnation(rawValue: 2), store: StoreID(high: 3, low: 4))
 
@@ -33,6 +41,7 @@ extension FuzzTarget {
                     life: life, complaints: [.init(node: life.node, incarnation: life.incarnation)],
                     silences: [.init(node: life.node, incarnation: life.incarnation, ticks: 300)]))),
         .init(id: 3, body: .commands([.confirm(life), .drain(life.node, life.incarnation, true)])),
+        .init(id: 4, body: .commands([.raiseFormatVersion(.v3, members: [life.replica])])),
     ]
 
     private static let replies: [ControlReply] = {

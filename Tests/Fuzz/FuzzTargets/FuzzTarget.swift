@@ -34,7 +34,7 @@ public struct FuzzTarget: Sendable {
         .jsonValue, .cbor, .jsonObject, .httpRoute, .knownActor, .messageAssembly, .operatorDocuments,
         .routingMap,
         .clusterEntry, .clusterState, .mapUpdate, .handovers, .raftMessage, .raftDisk,
-        .consensusSeal, .controlRequest, .controlReply,
+        .consensusSeal, .controlRequest, .controlReply, .formatStatus,
         .meshStream, .meshHandshake, .membershipFile, .peersFile, .tokenBook, .joinDetails,
         .joinExchange, .gossipMessage, .peerCall, .peerAnswer, .mailFrame, .databaseChange, .valueEdit,
     ]

@@ -200,8 +200,8 @@ import Testing
     }
 
     @Test func `An identity of a newer version is refused as such`() {
-        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 3, newest: 2)) {
-            try IdentityFile.decode(Array("apus-store 3\nwhatever\n".utf8))
+        #expect(throws: StoreError.newerFormat(what: "the identity file", found: 4, newest: 3)) {
+            try IdentityFile.decode(Array("apus-store 4\nwhatever\n".utf8))
         }
     }
 

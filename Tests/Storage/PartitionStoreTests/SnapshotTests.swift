@@ -193,7 +193,7 @@ import Testing
         #expect(header.id != reader.header.id)
         #expect(try replica.hasTables(of: owner, through: header.mark.position))
         var newer = reader.header
-        newer.tableFormat += 1
+        newer.tableFormat = UInt32(FormatVersion.current.rawValue) + 1
         #expect(throws: SnapshotError.newerFormat(found: newer.tableFormat, newest: newer.tableFormat - 1)) {
             try replica.store.importSnapshot(newer)
         }

@@ -99,7 +99,7 @@ extension ProcessTests {
                 MeshAddress(host: "127.0.0.1", port: UInt16(fixture.all[0].meshPort)))
             let reason = try #require(await reasons.stream.first { _ in true })
             print(reason)
-            let words = "speaks mesh protocol 1 to 1, the peer 7 to 9: upgrade the older program"
+            let words = "speaks mesh protocol 1 to 2, the peer 7 to 9: upgrade the older program"
             #expect("\(reason)".contains(words))
             #expect(reason.needsOperator)
             await transport.close()

@@ -38,9 +38,6 @@ extension JournalRecord {
         let previousHash = try reader.fixed(UInt64.self)
         let length = try reader.fixed(UInt32.self)
         let crc = try reader.fixed(UInt32.self)
-        guard length <= UInt32(bodyBytesMax) else {
-            throw .tooLong(what: "journal record", count: UInt64(length), limit: UInt64(bodyBytesMax))
-        }
         let body = try reader.skip(Int(length))
         let (actual, hash) = bytes.withUnsafeBytes { all in
             let record = UnsafeRawBufferPointer(rebasing: all[start..<body.upperBound])

@@ -20,8 +20,10 @@ public struct JournalRecord: Hashable, Sendable {
 
     public static let version: UInt8 = 1
     public static let headerBytes = 48
-    /// A record above this is refused before it is written.
-    public static let bodyBytesMax = 16 << 20
+    /// The largest body that a node writes; such a record fits into one frame of every release.
+    ///
+    /// Readers do not enforce the limit, because release 0.2 acknowledged larger records.
+    public static let bodyBytesMax = (16 << 20) - 1024
 
     public var kind: Kind
     public var partition: PartitionID

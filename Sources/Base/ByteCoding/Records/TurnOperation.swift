@@ -90,6 +90,7 @@ extension TurnOperation {
 
 /// Builds the body of a `.turn` record: the actor, then its operations.
 public struct TurnBody: Sendable {
+    /// The most operations that a node writes into one record. Readers accept any number.
     public static let operationsMax = 1 << 20
     private var writer: ByteWriter
     public private(set) var operationCount = 0
@@ -193,7 +194,6 @@ public struct TurnBody: Sendable {
     package struct Reader {
         package let actor: ActorID?
         private var reader: ByteReader
-        private var count = 0
 
         package init(_ bytes: [UInt8], from start: Int) throws(WireError) {
             reader = ByteReader(bytes)
@@ -204,10 +204,6 @@ public struct TurnBody: Sendable {
 
         package mutating func next() throws(WireError) -> TurnOperation? {
             guard !reader.isAtEnd else { return nil }
-            guard count < operationsMax else {
-                throw .tooLong(what: "turn", count: UInt64(count), limit: UInt64(operationsMax))
-            }
-            count += 1
             return try decodeOperation(&reader)
         }
     }

@@ -73,6 +73,13 @@ package struct BatchHeader: Hashable, Sendable {
         return header
     }
 
+    /// Whether the row is intact. Every version of a row keeps its checksum in the same place.
+    static func isIntact(_ row: [UInt8]) -> Bool {
+        guard row.count >= byteCount else { return false }
+        let stored = row.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 12, as: UInt32.self) }
+        return UInt32(littleEndian: stored) == checksum(row)
+    }
+
     private static func checksum(_ row: [UInt8]) -> UInt32 {
         row.withUnsafeBytes { all in
             let start = CRC32C.checksum(UnsafeRawBufferPointer(rebasing: all[0..<12]))

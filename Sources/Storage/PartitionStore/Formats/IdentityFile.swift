@@ -5,15 +5,16 @@ import Identifiers
 /// before.
 ///
 /// Version 1 is a node alone, version 2 a member of a cluster: a program that knows version 1 only would
-/// count the incarnation up by itself.
+/// count the incarnation up by itself. From 3 on, the number is the directory's format version, and the role
+/// has a line of its own.
 package enum IdentityFile {
-    static let versionNewest = 2
+    static let versionNewest = Int(FormatVersion.current.rawValue)
     static let what = "the identity file"
 
     package static func encode(_ identity: StoreIdentity) -> [UInt8] {
         let seed = StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1)
-        let text = """
-            apus-store \(version(of: identity.role))
+        var text = """
+            apus-store \(identity.markedVersion.map { Int($0.rawValue) } ?? version(of: identity.role))
             cluster \(identity.cluster)
             node \(identity.node.rawValue)
             store \(identity.store)
@@ -22,6 +23,7 @@ package enum IdentityFile {
             seed \(seed)
 
             """
+        if identity.markedVersion != nil { text += roleLine(identity.role) + "\n" }
         let crc = CRC32C.checksum(Array(text.utf8))
         return Array((text + "crc32c \(crc)\n").utf8)
     }
@@ -33,6 +35,10 @@ package enum IdentityFile {
         }
     }
 
+    private static func roleLine(_ role: StoreIdentity.Role) -> String {
+        role == .member ? "role member" : "role single"
+    }
+
     package static func decode(_ bytes: [UInt8]) throws(StoreError) -> StoreIdentity {
         guard let text = String(validating: bytes, as: UTF8.self) else { throw broken("it is not text") }
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
@@ -42,9 +48,13 @@ package enum IdentityFile {
         guard found <= versionNewest else {
             throw .newerFormat(what: what, found: found, newest: versionNewest)
         }
-        guard lines.count == 9, lines[8].isEmpty else { throw broken("it does not have 8 lines") }
-        let covered = lines[0..<7].joined(separator: "\n") + "\n"
-        guard lines[7] == "crc32c \(CRC32C.checksum(Array(covered.utf8)))" else {
+        let isMarked = found >= FormatVersion.v3.rawValue
+        let count = isMarked ? 9 : 8
+        guard lines.count == count + 1, lines[count].isEmpty else {
+            throw broken("it does not have \(count) lines")
+        }
+        let covered = lines[0..<count - 1].joined(separator: "\n") + "\n"
+        guard lines[count - 1] == "crc32c \(CRC32C.checksum(Array(covered.utf8)))" else {
             throw broken("the checksum does not match")
         }
         func value(_ line: Int, _ name: String) -> String? {
@@ -58,10 +68,12 @@ package enum IdentityFile {
             let seed = value(6, "seed").flatMap({ StoreID($0) }),
             let ring = HashRing(partitionCount: partitions, seed: (seed.high, seed.low))
         else { throw broken("a line cannot be parsed") }
-        let identity = StoreIdentity(
-            found == version(of: .member) ? .member : .alone, cluster: cluster, node: NodeID(rawValue: node),
+        let isMember = isMarked ? lines[7] == roleLine(.member) : found == version(of: .member)
+        var identity = StoreIdentity(
+            isMember ? .member : .alone, cluster: cluster, node: NodeID(rawValue: node),
             store: store,
             incarnation: Incarnation(rawValue: incarnation), ring: ring)
+        if isMarked { identity.markedVersion = FormatVersion(rawValue: UInt8(found)) }
         // Numbers have more forms than the one that is written here, such as "+7".
         guard encode(identity) == bytes else { throw broken("a line is not in canonical form") }
         return identity

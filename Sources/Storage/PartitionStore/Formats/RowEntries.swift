@@ -26,3 +26,14 @@ enum RowEntries {
         try reader.finish()
     }
 }
+
+extension StoreError {
+    /// The error for a journal row that cannot be decoded: a newer format if the row is intact, else damage.
+    static func unreadableRow(_ row: [UInt8], sequence: UInt64, _ error: any Error) -> StoreError {
+        let detail = "row \(sequence): \(error)"
+        let isNewer = (error as? WireError)?.isUnknownFormat == true && BatchHeader.isIntact(row)
+        return isNewer
+            ? .unknownFormat(what: "the journal", detail: detail)
+            : .damaged(what: "the journal", detail: detail)
+    }
+}

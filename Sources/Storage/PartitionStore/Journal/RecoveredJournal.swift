@@ -55,7 +55,7 @@ struct RecoveredJournal {
             } catch let error as StoreError {
                 throw error
             } catch {
-                throw damage("row \(key): \(error)")
+                throw .unreadableRow(row, sequence: key, error)
             }
         }
         let verifier = reading.verifier

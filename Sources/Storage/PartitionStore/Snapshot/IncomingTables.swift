@@ -128,7 +128,7 @@ final class IncomingTables: Sendable {
                     decided.append((control.partition, reset))
                 }
             } catch {
-                throw .damaged(what: "the journal", detail: "row \(key): \(error)")
+                throw .unreadableRow(row, sequence: key, error)
             }
         }
         for (partition, reset) in decided {

@@ -51,11 +51,15 @@ extension PartitionStore {
         let header = SnapshotHeader(
             id: snapshots.number(), partition: partition, epoch: epoch,
             mark: LogMark(position: end.position, epoch: end.epoch, hash: end.hash), time: end.time,
-            epochs: epochs, tableFormat: UInt32(StateFile.version), byteCount: image.byteCount,
+            epochs: epochs, tableFormat: tableFormat, byteCount: image.byteCount,
             chunkBytes: snapshots.chunkBytes)
         return SnapshotReader(
             header: header, journal: snapshots.pins.pin(partition, after: end.position), image: image,
             tables: tables, queue: snapshots.queue)
+    }
+
+    private var tableFormat: UInt32 {
+        applier.tables.markedVersion.map { UInt32($0.rawValue) } ?? UInt32(StateFile.firstVersion)
     }
 
     /// Begins to take in a snapshot; touches no file yet.
@@ -67,8 +71,8 @@ extension PartitionStore {
         _ header: SnapshotHeader, replacingDamaged isDamaged: Bool = false
     ) throws(SnapshotError) -> SnapshotWriter {
         guard header.partition.rawValue < applier.tables.count else { throw .unknownPartition }
-        guard header.tableFormat <= StateFile.version else {
-            throw .newerFormat(found: header.tableFormat, newest: UInt32(StateFile.version))
+        guard header.tableFormat <= FormatVersion.current.rawValue else {
+            throw .newerFormat(found: header.tableFormat, newest: UInt32(FormatVersion.current.rawValue))
         }
         let applied = appliedPosition(of: header.partition)
         guard header.mark.position > applied || isDamaged else { throw .older(than: applied) }

@@ -78,6 +78,7 @@ final class PartitionTables: Sendable {
         try contents.withLock { (contents) throws(StoreError) in
             try create(template, &contents)
             guard let file = try opened(&contents) else { return 0 }
+            try file.raiseVersion(to: Int(use.markedVersion.load(ordering: .acquiring)))
             try file.apply(records)
             try file.prepareWakes()
             return file.logBytes

@@ -15,7 +15,11 @@ final class StateFile {
     /// Whether it is known to have the tables of `StateFile+Pages.swift`.
     var knowsDatabases = false
 
-    static let version = 1
+    /// SQLite's `user_version` of the file: 1, or the format version of the directory that last changed it.
+    private var version: Int
+
+    /// The version of a new file.
+    static let firstVersion = 1
     private static let schema = """
         CREATE TABLE meta(
             id INTEGER PRIMARY KEY CHECK(id = 1), appliedPosition INTEGER NOT NULL,
@@ -40,7 +44,7 @@ final class StateFile {
             try connection.pragma("synchronous=OFF")
             try connection.pragma("page_size=4096")
             try connection.execute(schema)
-            try connection.pragma("user_version=\(version)")
+            try connection.pragma("user_version=\(firstVersion)")
             try connection.pragma("journal_mode=WAL")
         } catch {
             throw StoreError(error, what: "the state store template", path: scratch)
@@ -61,13 +65,10 @@ final class StateFile {
             connection =
                 try isUnchanging ? Connection(unchanging: path) : Connection(path: path, create: false)
             if !isUnchanging { try Self.prepare(connection) }
-            let version = Int(try connection.pragma("user_version") ?? "") ?? 0
+            version = try Self.version(of: connection, what: what)
             let meta = try connection.statement(
                 "SELECT appliedEpoch, appliedPosition, appliedHash, appliedTime FROM meta WHERE id = 1")
-            guard version == Self.version, try meta.step() else {
-                if version > Self.version {
-                    throw StoreError.newerFormat(what: what, found: version, newest: Self.version)
-                }
+            guard version >= Self.firstVersion, try meta.step() else {
                 throw StoreError.damaged(what: what, detail: "its applied log position is missing")
             }
             applied = LogEnd(
@@ -84,6 +85,22 @@ final class StateFile {
         } catch {
             throw .damaged(what: what, detail: "\(error)")
         }
+    }
+
+    /// Reads the version of a file before any table, because a newer format may have other tables.
+    /// - Throws: `SQLiteError`, or `StoreError.newerFormat`.
+    static func version(of connection: Connection, what: String) throws -> Int {
+        let found = Int(try connection.pragma("user_version") ?? "") ?? 0
+        let newest = Int(FormatVersion.current.rawValue)
+        guard found <= newest else { throw StoreError.newerFormat(what: what, found: found, newest: newest) }
+        return found
+    }
+
+    /// Marks the file, so that older programs also refuse its copies in backups and snapshots.
+    func raiseVersion(to newer: Int) throws(StoreError) {
+        guard newer > version else { return }
+        _ = try attempt { () throws(SQLiteError) in try connection.pragma("user_version=\(newer)") }
+        version = newer
     }
 
     private static func prepare(_ connection: Connection) throws(SQLiteError) {
@@ -150,7 +167,9 @@ final class StateFile {
                     position: record.position, body: record.bytes, from: JournalRecord.headerBytes)
             }
         } catch {
-            throw .damaged(what: "a record of \(what)", detail: error.description)
+            let what = "a record of \(what)"
+            if error.isUnknownFormat { throw .unknownFormat(what: what, detail: error.description) }
+            throw .damaged(what: what, detail: error.description)
         }
         let changes = try coalescer.changes.map { (change) throws(StoreError) in try withPages(change) }
         try attempt { () throws(SQLiteError) in

@@ -8,6 +8,8 @@ final class TableUse: Sendable {
     let openCount = Atomic<Int>(0)
     /// Moves on with every use of any tables.
     let clock = Atomic<UInt64>(0)
+    /// The format version that the directory is marked with; 0 if it has no mark.
+    let markedVersion = Atomic<UInt8>(0)
 }
 
 /// The tables of all partitions, of which a bounded number is open: each takes two file descriptors and
@@ -27,6 +29,16 @@ struct TableSet: Sendable {
 
     subscript(index: Int) -> PartitionTables { tables[index] }
     var count: Int { tables.count }
+
+    /// The directory's mark, which every file receives with its next change.
+    var markedVersion: FormatVersion? {
+        get {
+            let number = use.markedVersion.load(ordering: .acquiring)
+            return number == 0 ? nil : FormatVersion(rawValue: number)
+        }
+        nonmutating set { use.markedVersion.store(newValue?.rawValue ?? 0, ordering: .releasing) }
+    }
+
     var openCount: Int { use.openCount.load(ordering: .relaxed) }
 
     /// Closes the tables that were not used for the longest time, if too many are open. Call after each use

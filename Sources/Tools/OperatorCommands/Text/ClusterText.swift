@@ -23,8 +23,34 @@ package enum ClusterText {
         line("copies", cluster.replicationFactor.map { "\($0) of each partition" })
         if let count = cluster.partitions { line("partitions", "\(count)\(troubles(of: cluster, style))") }
         line("map", cluster.mapVersion.map { "version \($0)" })
+        line("format", cluster.formatVersion.map { "version \($0)" })
+        for (index, node) in (cluster.releases ?? []).enumerated() {
+            line(index == 0 ? "releases" : "", release(of: node))
+        }
+        if let advice = upgradeAdvice(cluster) { lines.append(style(.yellow, advice)) }
         if let message { lines.append(style(.yellow, message)) }
         return lines
+    }
+
+    private static func release(of node: ClusterDocument.NodeRelease) -> String {
+        var text = "node \(node.node): \(node.release.map { Phrases.oneLine($0) } ?? "unknown")"
+        if let version = node.supportedFormatVersion { text += ", supports format version \(version)" }
+        if let version = node.keptFormatVersion { text += ", --keep-format-version \(version)" }
+        return text
+    }
+
+    /// The next step of an unfinished upgrade.
+    private static func upgradeAdvice(_ cluster: ClusterDocument) -> String? {
+        guard let version = cluster.formatVersion, let releases = cluster.releases,
+            let newest = releases.compactMap(\.supportedFormatVersion).max(), newest > version
+        else { return nil }
+        let pending = releases.filter { $0.supportedFormatVersion != newest }.map(\.node)
+        guard pending.isEmpty else {
+            let nodes = pending.count == 1 ? "node" : "nodes"
+            return "format version \(newest) requires the new release to run on \(nodes) \(numbers(pending))"
+        }
+        guard releases.contains(where: { $0.keptFormatVersion != nil }) else { return nil }
+        return "all nodes support format version \(newest); run `apus cluster upgrade` to raise it"
     }
 
     private static func troubles(of cluster: ClusterDocument, _ style: Style) -> String {

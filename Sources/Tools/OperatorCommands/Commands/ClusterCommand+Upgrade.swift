@@ -1,0 +1,23 @@
+import ArgumentParser
+
+extension ClusterCommand {
+    struct Upgrade: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Raise the cluster's format version.",
+            discussion: """
+                Run this command after a rolling upgrade with --keep-format-version, when
+                you no longer need to roll back. Without that flag, the version rises
+                automatically. Every node must be up and run the new release.
+
+                You cannot undo this command: older releases refuse the data directories.
+                """)
+
+        @OptionGroup var common: CommonOptions
+
+        func run() async throws {
+            try await common.perform { connection in
+                try await common.done("/cluster/upgrade", [String: String](), connection)
+            }
+        }
+    }
+}

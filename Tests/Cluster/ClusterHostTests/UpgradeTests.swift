@@ -1,0 +1,103 @@
+import ActorHost
+import Identifiers
+import MeshProtocol
+import MeshTransport
+import PartitionStore
+import PlacementCore
+import Testing
+
+@testable import ClusterHost
+
+@Suite("Members of a cluster with different releases", .serialized)
+struct UpgradeTests {
+    private final class Running {
+        let lab: ClusterLab
+        var members: [Int: ClusterMember] = [:]
+        var hosts: [Int: RecordingHost] = [:]
+
+        init(_ lab: ClusterLab) { self.lab = lab }
+
+        func start(
+            _ number: Int, speaking versions: ProtocolVersions = .current, keeping: FormatVersion = .current
+        ) async throws {
+            members[number] = try await lab.start(
+                number,
+                configure: {
+                    $0.protocolVersions = versions
+                    $0.automaticFormatVersion = keeping
+                },
+                host: { store, _ in
+                    let host = RecordingHost(store)
+                    hosts[number] = host
+                    return host
+                })
+        }
+
+        /// Waits until every member has such a map.
+        @discardableResult
+        func map(
+            _ what: String, where isMatch: @escaping @Sendable (ClusterMap) -> Bool
+        ) async throws -> ClusterMap {
+            var maps: [ClusterMap] = []
+            for board in members.values.map(\.control.maps) {
+                maps.append(try await within(what) { await board.first(where: isMatch) })
+            }
+            return try #require(maps.max { $0.version < $1.version })
+        }
+
+        var marks: [FormatVersion?] { members.values.map(\.replicas.store.markedVersion) }
+
+        func stop() async {
+            for number in members.keys.sorted() { await members[number]?.abandon() }
+        }
+    }
+
+    @Test func `The version rises at every member after the last older node is replaced`() async throws {
+        let cluster = Running(try ClusterLab(formatVersion: .v1))
+        try await cluster.start(1)
+        try await cluster.start(2)
+        try await cluster.start(3, speaking: .first)
+        let map = try await cluster.map("three nodes") { ClusterLab.isSettled($0, nodes: 3) }
+        let first = try #require(cluster.members[1])
+        let old = try #require(map[ClusterLab.node(3)])
+        try await within("the older node's release") {
+            while await first.formats.upgrade.program(of: old) != .legacy { await Task.yield() }
+        }
+        let outcome = await first.transport.send(Frame(ClusterFrames.formatStatus), to: old.id, on: .control)
+        #expect(outcome == .invalid("node 3 runs an older release that cannot read format.status frames"))
+        #expect(cluster.marks == [nil, nil, nil] && first.control.maps.formatVersion == .v1)
+        #expect(cluster.hosts[1]?.store.formatVersion == .v1)
+
+        await cluster.members[3]?.abandon()
+        try await cluster.start(3)
+        try await cluster.map("version 3") { $0.formatVersion == .v3 }
+        #expect(cluster.marks == [.v3, .v3, .v3])
+        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v3 })
+        await cluster.stop()
+    }
+
+    @Test func `A record larger than a frame is replicated`() async throws {
+        let settings = ClusterSettings(replicationFactor: 2, inSyncMin: 2)
+        let cluster = Running(try ClusterLab(members: 2, partitions: 1, settings: settings))
+        try await cluster.start(1)
+        try await cluster.start(2)
+        let map = try await cluster.map("two replicas") { ClusterLab.isSettled($0, nodes: 2) }
+        let partition = PartitionID(0)
+        let owner = Int(try #require(map[partition]?.owner).node.rawValue)
+        let host = try #require(cluster.hosts[owner])
+        let follower = try #require(cluster.members[3 - owner]).replicas.store
+        let address = try ActorAddress(kind: ActorKind("large"), key: ActorKey(["a"]))
+        let state = [UInt8](repeating: 7, count: 17 << 20)
+        let isWhole = try await within("the follower's replica") {
+            while await host.write(address, state, to: partition) == .notOwner {
+                try await Task.sleep(for: .milliseconds(50))
+            }
+            while true {
+                if let actor = try follower.actor(at: address, in: partition) { return actor.state == state }
+                try await Task.sleep(for: .milliseconds(20))
+            }
+        }
+        #expect(isWhole)
+        await cluster.stop()
+    }
+}

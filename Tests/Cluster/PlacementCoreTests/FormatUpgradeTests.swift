@@ -1,0 +1,132 @@
+import ByteCoding
+import Identifiers
+import PlacementCore
+import Testing
+import TimeAndChance
+
+@Suite("Raising the format version")
+struct FormatUpgradeTests {
+    /// Three nodes that exchange their status over a perfect network. Node 1 leads.
+    private struct Cluster {
+        var plane = ControlPlane(nodes: 3)
+        /// A node without an entry runs release 0.2.
+        var nodes: [UInt64: FormatUpgrade] = [:]
+        var marked: Set<UInt64> = []
+        var slowDisks: Set<UInt64> = []
+
+        mutating func upgrade(_ node: UInt64, keeping version: FormatVersion = .v3) {
+            let status = FormatStatus(release: "new", supported: .v3, automatic: version)
+            nodes[node] = FormatUpgrade(me: NodeID(rawValue: node), status: status)
+        }
+
+        func link(_ node: UInt64) -> FormatUpgrade.Link {
+            let isNew = nodes[node] != nil
+            return .init(store: ControlPlane.store(Int(node)), process: isNew ? 2 : 1, reportsStatus: isNew)
+        }
+
+        mutating func run(ticks: Int = 30) {
+            for _ in 0..<ticks {
+                for node in nodes.keys.sorted() {
+                    let before = self
+                    let effects = nodes[node]?.tick(before.plane.map, isLeader: node == 1) {
+                        before.link($0.rawValue)
+                    }
+                    for effect in effects ?? [] { perform(effect, at: node) }
+                }
+            }
+        }
+
+        private mutating func perform(_ effect: FormatUpgrade.Effect, at node: UInt64) {
+            switch effect {
+            case .send(let status, let peer):
+                #expect(nodes[peer.rawValue] != nil, "an older release cannot read a status")
+                let link = link(node)
+                nodes[peer.rawValue]?.received(status, from: NodeID(rawValue: node), over: link)
+            case .mark(let version):
+                guard !slowDisks.contains(node) else { return }
+                marked.insert(node)
+                nodes[node]?.marked(version)
+            case .propose(let command):
+                #expect(marked == [1, 2, 3], "every directory is marked before the log has the command")
+                plane.run(command)
+            }
+        }
+    }
+
+    @Test func `The version rises after the last node is upgraded and has marked its directory`() {
+        var cluster = Cluster()
+        cluster.upgrade(1)
+        cluster.upgrade(2)
+        cluster.run()
+        #expect(cluster.marked.isEmpty && cluster.plane.map.formatVersion == .v1)
+        cluster.upgrade(3)
+        cluster.slowDisks = [3]
+        cluster.run()
+        #expect(cluster.marked == [1, 2] && cluster.plane.map.formatVersion == .v1)
+        cluster.slowDisks = []
+        cluster.run()
+        #expect(cluster.plane.map.formatVersion == .v3 && cluster.plane.map.constants.formats.hasAccess)
+    }
+
+    @Test func `A node that is down or was rolled back prevents the raise`() {
+        var cluster = Cluster()
+        for node: UInt64 in 1...3 { cluster.upgrade(node, keeping: .v1) }
+        cluster.run()
+        var rolledBack = cluster
+        rolledBack.nodes[3] = nil
+        cluster.plane.down(3)
+        for var cluster in [cluster, rolledBack] {
+            cluster.nodes[1]?.request()
+            cluster.run()
+            #expect(cluster.marked.isEmpty && cluster.plane.map.formatVersion == .v1)
+        }
+    }
+
+    @Test(arguments: [FormatVersion.v1, .v2])
+    func `One node that keeps a version postpones the raise until an operator asks`(kept: FormatVersion) {
+        var cluster = Cluster()
+        cluster.upgrade(1)
+        cluster.upgrade(2)
+        cluster.upgrade(3, keeping: kept)
+        cluster.run()
+        #expect(cluster.marked.isEmpty && cluster.plane.map.formatVersion == .v1)
+        cluster.nodes[2]?.request()
+        cluster.run()
+        #expect(cluster.plane.map.formatVersion == .v3)
+    }
+
+    @Test func `A raise is refused if the members changed, and excludes older programs afterwards`() throws {
+        var plane = ControlPlane(nodes: 2)
+        let stale = Command.raiseFormatVersion(.v3, members: plane.map.nodes.map(\.replica))
+        plane.join(store: 3)
+        let refusal = Outcome.refused(.staleVersion(plane.map.version))
+        #expect(plane.run(stale) == refusal)
+
+        var lagging = plane.follower
+        let members = plane.map.nodes.map(\.replica)
+        #expect(plane.run(.raiseFormatVersion(.v3, members: members)) == .accepted)
+        #expect(plane.run(.raiseFormatVersion(.v2, members: members)) == .accepted)
+        #expect(plane.map.formatVersion == .v3)
+        #expect(plane.register(store: 4) == .refused(.oldProgram))
+        #expect(lagging.follow(.snapshot(plane.map)) == .followed)
+        #expect(try ClusterState.decode(plane.state.encoded()) == plane.state)
+    }
+
+    @Test func `The bytes of a status, a raise and its map change never change`() throws {
+        let status = FormatStatus(release: "1", supported: .v3, automatic: .v2, marked: .v1, requested: .v3)
+        #expect(status.encoded() == [1, 1, 49, 3, 2, 1, 3])
+        #expect(try FormatStatus.decode([1, 1, 49, 3, 2, 1, 3, 99]) == status, "later fields are skipped")
+
+        let member = ReplicaID(node: NodeID(rawValue: 7), store: StoreID(high: 0, low: 0))
+        let entry = ClusterEntry(
+            time: Timestamp(rawValue: 5), commands: [.raiseFormatVersion(.v3, members: [member])])
+        let entryBytes: [UInt8] = [1, 5, 1, 17, 3, 1, 7] + [UInt8](repeating: 0, count: 16)
+        #expect(entry.encoded() == entryBytes)
+        #expect(try ClusterEntry.decode(entryBytes) == entry)
+
+        let updateBytes: [UInt8] = [1, 1, 4, 5, 1, 8, 3]
+        let update = try MapUpdate.decode(updateBytes)
+        #expect(update.encoded() == updateBytes)
+        if case .delta(let delta) = update { #expect(delta.changes == [.formatVersion(.v3)]) }
+    }
+}

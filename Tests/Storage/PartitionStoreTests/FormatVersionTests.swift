@@ -1,0 +1,154 @@
+import ByteCoding
+import Foundation
+import Identifiers
+import SQLiteDriver
+import Testing
+
+@testable import PartitionStore
+
+@Suite("Format versions of a data directory")
+struct FormatVersionTests {
+    private let scratch = Scratch()
+    private let partition = PartitionID(0)
+    private let actor = ActorID(rawValue: 1)
+    private var tables: String { scratch.sub("data/parts/0000/state.db") }
+
+    private func open(keeping version: FormatVersion = .current) throws(StoreError) -> PartitionStore {
+        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        configuration.formatVersion = version
+        return try PartitionStore.open(configuration)
+    }
+
+    /// Appends one record to the journal. The next opening applies it.
+    private func append(keeping version: FormatVersion = .current, _ body: [UInt8]) throws {
+        let store = try open(keeping: version)
+        var log = LogMaker(0, end: store.logEnd(of: partition))
+        let record = log.seal(body)
+        let listener = Listener()
+        listener.start(store)
+        store.append([record])
+        listener.waitUntilDurable(record)
+        try store.close()
+    }
+
+    private func creation(_ key: String, _ operations: [TurnOperation] = []) -> [UInt8] {
+        var body = TurnBody(actor: nil)
+        body.append(.create(address("counter", key), time: 1))
+        for operation in operations { body.append(operation) }
+        return body.bytes
+    }
+
+    private func firstLine() throws -> String {
+        String(
+            try String(contentsOfFile: scratch.sub("data/identity"), encoding: .utf8).prefix { $0 != "\n" })
+    }
+
+    private func tableVersion() throws -> String? {
+        try Connection(path: tables, create: false).pragma("user_version")
+    }
+
+    @Test func `A kept version leaves the directory readable by older releases until it is raised`() throws {
+        try append(keeping: .v2, creation("a"))
+        try open(keeping: .v2).close()
+        #expect(try firstLine() == "apus-store 1")
+        #expect(try tableVersion() == "1")
+
+        let raised = try open()
+        #expect(try firstLine() == "apus-store 3", "marked before the store accepts a record")
+        try raised.close()
+        try append(keeping: .v2, creation("b"))
+        let store = try open(keeping: .v2)
+        #expect(store.markedVersion == .v3, "a mark never decreases")
+        #expect(try store.actors(in: partition, kind: nil, limit: 9, after: nil).count == 2)
+        try store.close()
+        #expect(try tableVersion() == "3", "older releases must also refuse a backup of this file")
+    }
+
+    @Test(arguments: [(StoreIdentity.Role.alone, "single"), (.member, "member")])
+    func `The text of a marked identity never changes`(role: StoreIdentity.Role, word: String) throws {
+        let identity = StoreIdentity(
+            role, cluster: ClusterID(high: 3, low: 4), node: NodeID(rawValue: 9),
+            store: StoreID(high: 5, low: 6), incarnation: Incarnation(rawValue: 7),
+            ring: try #require(HashRing(partitionCount: 256, seed: (1, 2)))
+        ).marked(with: .v3)
+        let text = """
+            apus-store 3
+            cluster 00000000-0000-0003-0000-000000000004
+            node 9
+            store 00000000-0000-0005-0000-000000000006
+            incarnation 7
+            partitions 256
+            seed 00000000-0000-0001-0000-000000000002
+            role \(word)
+
+            """
+        let bytes = Array("\(text)crc32c \(CRC32C.checksum(Array(text.utf8)))\n".utf8)
+        #expect(IdentityFile.encode(identity) == bytes)
+        #expect(try IdentityFile.decode(bytes) == identity)
+        for index in bytes.indices {
+            var broken = bytes
+            broken[index] ^= 1
+            #expect(throws: StoreError.self) { try IdentityFile.decode(broken) }
+        }
+    }
+
+    @Test func `A record above 16 MiB opens with its data`() throws {
+        let state = [UInt8](repeating: 7, count: 17 << 20)
+        try append(keeping: .v2, creation("a", [.set(.state, state)]))
+        let store = try open()
+        let isWhole = try store.actor(actor, in: partition)?.state == state
+        #expect(isWhole)
+        try store.close()
+    }
+
+    @Test func `A record with more operations than a node may write is read to its end`() throws {
+        // Each pair of bytes is `wake(at: nil)`.
+        let body = [1] + repeatElement([3, 0] as [UInt8], count: TurnBody.operationsMax + 1).joined()
+        var reader = try TurnBody.Reader(body, from: 0)
+        var count = 0
+        while try reader.next() != nil { count += 1 }
+        #expect(count == TurnBody.operationsMax + 1)
+    }
+
+    @Test func `An unknown operation is reported as a newer format`() throws {
+        try append(creation("a") + [200])
+        let error = #expect(throws: StoreError.self) { try open() }
+        guard case .unknownFormat(_, let detail) = error else { throw try #require(error) }
+        #expect(detail.contains("200"))
+    }
+
+    @Test func `A journal row with an unknown version is a newer format only if it is intact`() throws {
+        var row = [UInt8](repeating: 0, count: BatchHeader.byteCount)
+        _ = BatchHeader.seal(&row, version: 9, entryCount: 0, sequence: 1, oldest: 1, previousHash: 0)
+        let error = try #require(throws: WireError.self) { try BatchHeader.decode(row) }
+        let detail = "row 1: \(error)"
+        #expect(
+            StoreError.unreadableRow(row, sequence: 1, error)
+                == .unknownFormat(what: "the journal", detail: detail))
+        row[0] = 8
+        #expect(
+            StoreError.unreadableRow(row, sequence: 1, error) == .damaged(what: "the journal", detail: detail)
+        )
+    }
+
+    @Test func `Tables with a newer schema are reported as a newer format`() throws {
+        try append(creation("a"))
+        try open().close()
+        try Connection(path: tables, create: false).execute("DROP TABLE meta; PRAGMA user_version=4")
+        let what = "partition 0 (\(tables))"
+        let expected = StoreError.newerFormat(what: what, found: 4, newest: 3)
+        #expect(throws: expected) { try open() }
+        #expect(try StoreExamination(of: scratch.sub("data")).faults.first == expected.description)
+        #expect(throws: StoreError.newerFormat(what: tables, found: 4, newest: 3)) {
+            try RestoredTables.check(tables, position: LogPosition(rawValue: 1), hash: 0)
+        }
+    }
+
+    @Test(arguments: [ItemSpace.message, .schedule])
+    func `Schedules reveal that release 0.2 has used a directory`(space: ItemSpace) throws {
+        try append(creation("a", [.wake(at: 5), .put(space, id: [1], [2])]))
+        let store = try open()
+        #expect(try store.containsVersion2Data() == (space == .schedule))
+        try store.close()
+    }
+}
