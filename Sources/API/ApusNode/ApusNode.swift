@@ -1,6 +1,7 @@
 import ActorHost
 import Apus
 import ArgumentParser
+import CGuests
 import ClientGateway
 import Logging
 import NodeAssembly
@@ -23,8 +24,9 @@ public enum ApusNode {
     ///
     /// - Parameter arguments: in place of the program's own, for one that has some for itself.
     ///
-    /// Exit codes: 0 after an orderly stop, 64 for wrong flags, 74 when a disk cannot be written, 75 when the
-    /// cluster goes on without this process and another start is in order, 1 for anything else.
+    /// Exit codes: 0 after an orderly stop, 64 for wrong flags, 70 after a deadlock that a trap caused, 74
+    /// when a disk cannot be written, 75 when the cluster goes on without this process and another start is in
+    /// order, 1 for anything else.
     public static func run(_ registry: some Registry, arguments: [String]? = nil) async throws {
         let command: ServeCommand
         do {
@@ -104,10 +106,12 @@ public enum ApusNode {
         return (node.port, node.securePort, node.stop)
     }
 
-    /// A line on the standard output at once, also if that is a pipe.
+    /// Writes a line to the standard output at once. Unlike `print`, this does not wait for the stream's lock,
+    /// which user code may hold indefinitely.
     private static func say(_ text: String) {
-        print(text)
-        fflush(nil)
+        apus_process_flush_output()
+        let line = Array("\(text)\n".utf8)
+        _ = line.withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }
     }
 
     private static func report(_ text: String) {
