@@ -10,7 +10,7 @@ LAST_RELEASE ?= 36ae3b2
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Identifiers|Linearizability|MeshProtocol|ReplicationRounds|Tidy|TimeAndChance)Tests\.
-DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev
+DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata
 
 # The second one is what Debian calls it.
 COMPOSE = $(shell docker compose version > /dev/null 2>&1 && echo docker compose || echo docker-compose)
@@ -28,7 +28,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 .DEFAULT_GOAL := help
 .PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist format clean
 .PHONY: test-fast test-product api-check docs
-.PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check
+.PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check check-apple
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -44,7 +44,7 @@ run: deps ## Run the demo: kill a busy node and verify that no data is lost
 	@.build/release/demo
 
 test: deps lint ## Check the style, build, and run all tests
-	@./Scripts/install-missing curl python3
+	@./Scripts/install-missing binutils curl python3
 	python3 -B -m doctest Benchmarks/compare.py
 	swift build --build-tests
 	./Scripts/count-instructions
@@ -117,6 +117,10 @@ chaos-local: deps ## Run the chaos test in network namespaces instead of Docker 
 	@./Scripts/install-missing curl openssl iproute2 iptables e2fsprogs gcc libc6-dev
 	@for product in $(CHAOS_PROGRAMS); do swift build -c release --product $$product || exit 1; done
 	@$(call chaos,processes)
+
+check-apple: ## Cross-compile the C targets for macOS with zig
+	@./Scripts/install-missing libsqlite3-dev pkg-config python3-venv
+	@./Scripts/check-apple
 
 deploy-check: ## Validate the files in deploy/ with the installed tools
 	@deploy/check
