@@ -18,7 +18,8 @@ public struct OperatorCommand: AsyncParsableCommand {
             """,
         version: Release.version,
         subcommands: [
-            StatusCommand.self, ActorsCommand.self, RunsCommand.self, SchedulesCommand.self, SQLCommand.self,
+            NewCommand.self, StatusCommand.self, ActorsCommand.self, RunsCommand.self, SchedulesCommand.self,
+            SQLCommand.self,
             TypesCommand.self, ClusterCommand.self, TokensCommand.self, AuditCommand.self,
             BackupCommand.self, DoctorCommand.self,
         ])

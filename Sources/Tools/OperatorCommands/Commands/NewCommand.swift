@@ -1,0 +1,38 @@
+import ArgumentParser
+import Foundation
+
+/// `apus new`.
+struct NewCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "new",
+        abstract: "Create a Swift package with one actor, one test, a Dockerfile and a Compose file.")
+
+    @Argument(help: "The directory to create. It must be empty if it exists.", completion: .directory)
+    var directory: String
+
+    @Option(
+        help: ArgumentHelp(
+            "The Git URL or local path of Apus. The default is the checkout that this command was built from.",
+            valueName: "url-or-path"), completion: .directory)
+    var apus: String?
+
+    @Option(help: "With a Git URL, depend on this branch instead of on the current release.")
+    var branch: String?
+
+    func run() throws {
+        do {
+            let folder = URL(fileURLWithPath: directory).standardizedFileURL
+            let source = try ApusSource(apus, branch: branch)
+            try ProjectTemplate(name: folder.lastPathComponent, apus: source).write(to: folder)
+            Console.print([
+                "Created \(folder.path). In that directory, run:",
+                "  swift test                  run the test",
+                "  swift run                   start a node at http://127.0.0.1:7420",
+                "  docker compose up --build   start the node in a container",
+            ])
+        } catch let error as ProjectError {
+            Console.complain("apus: \(error.description)")
+            throw ExitCode.failure
+        }
+    }
+}
