@@ -456,6 +456,13 @@ let package = Package(
             ], path: "Tests/Fuzz/FuzzTargets", swiftSettings: house),
         tests("FuzzTests", in: "Fuzz", ["FuzzTargets"]),
         tests("TidyTests", in: "House"),
+        tests(
+            "ReferenceTests", in: "House",
+            [
+                "OperatorCommands", "LoadVerifier", "ApusNode", "ApusClient", "Apus", "ActorHost",
+                "ActorDatabase", "WorkflowCore", "MailboxCore", "ScheduleCore", "PlacementCore", "AccessCore",
+                "ClientGateway", "ClientProtocol", "SessionCore", arguments,
+            ]),
     ],
     swiftLanguageModes: [.v6]
 )

@@ -1,0 +1,91 @@
+import ArgumentParser
+import Foundation
+
+/// The help of one command, as ArgumentParser describes it in JSON.
+struct CommandHelp: Decodable {
+    struct Argument: Decodable, Equatable {
+        struct Name: Decodable, Equatable {
+            var name: String
+        }
+
+        var kind: String
+        var shouldDisplay: Bool
+        var isRepeating: Bool
+        var sectionTitle: String?
+        var preferredName: Name?
+        var valueName: String?
+        var defaultValue: String?
+        var abstract: String?
+    }
+
+    var commandName: String
+    var abstract: String?
+    var discussion: String?
+    var defaultSubcommand: String?
+    var subcommands: [CommandHelp]?
+    var arguments: [Argument]?
+
+    static func of(_ command: any ParsableCommand.Type) throws -> CommandHelp {
+        struct Tool: Decodable { var command: CommandHelp }
+        return try JSONDecoder().decode(Tool.self, from: Data(command._dumpHelp().utf8)).command
+    }
+
+    /// The visible arguments, except for the two that every command has.
+    var documentedArguments: [Argument] {
+        (arguments ?? []).filter {
+            $0.shouldDisplay && !["help", "version"].contains($0.preferredName?.name)
+        }
+    }
+
+    /// The discussion in Markdown. Indented lines become code blocks.
+    var discussionLines: [String] {
+        var (lines, isCode) = ([String](), false)
+        for line in (discussion ?? "").split(separator: "\n") {
+            let isCommand = line.hasPrefix("apus ")
+            if (line.hasPrefix("  ") || isCommand) != isCode {
+                lines += isCode ? ["```", ""] : ["```"]
+                isCode.toggle()
+            }
+            lines += isCode ? [String(line.trimmingPrefix("  "))] : [Self.markdown(String(line)), ""]
+        }
+        return isCode ? lines + ["```", ""] : lines
+    }
+
+    /// Formats the flags and environment variables in a help text as code.
+    static func markdown(_ text: String) -> String {
+        text.split(separator: "`", omittingEmptySubsequences: false).enumerated().map { index, part in
+            guard index.isMultiple(of: 2) else { return String(part) }
+            return String(part).replacing("*", with: "\\*")
+                .replacing(/--[a-z][a-z-]*|APUS_[A-Z_]+(?:=1)?/) { "`\($0.output)`" }
+        }.joined(separator: "`")
+    }
+}
+
+extension CommandHelp.Argument {
+    /// The argument as it is typed, such as `--limit <limit>`.
+    var synopsis: String {
+        let (name, value) = (preferredName?.name ?? "", "<\(valueName ?? "")>")
+        return switch kind {
+        case "positional": isRepeating ? "`\(value) ...`" : "`\(value)`"
+        case "flag": "`--\(name)`"
+        default: "`--\(name) \(value)`"
+        }
+    }
+
+    /// The synopsis, the default value and the description, as a table row.
+    var row: [String] {
+        let hasDefault = kind != "flag" && defaultValue?.isEmpty == false
+        var (text, fallback) = (abstract ?? "", hasDefault ? "`\(defaultValue ?? "")`" : "")
+        // An option whose default is computed later states it in its help text.
+        if let stated = text.firstMatch(of: /\s\(default: ([^)]*)\)/) {
+            fallback = CommandHelp.markdown(String(stated.1))
+            text.removeSubrange(stated.range)
+        }
+        return [synopsis, fallback, CommandHelp.markdown(text)]
+    }
+
+    static func table(_ arguments: [Self]) -> [String] {
+        arguments.isEmpty
+            ? [] : ReferencePage.table(["Argument", "Default", "Description"], arguments.map(\.row))
+    }
+}

@@ -1,0 +1,35 @@
+import Foundation
+import Testing
+
+@Suite("The metrics page matches the code")
+struct MetricPageTests {
+    /// Finds the metrics in the source, because no single node reports all of them.
+    private static func helpTexts() throws -> [String: String] {
+        var texts: [String: String] = [:]
+        for source in try ReferencePage.sources() where source.contains("NodeFigure") {
+            for name in source.matches(of: /"(apus_[^"]+)",\s*(?:\.\w+,\s*)?(?:"([^"]+)")?/) {
+                let help = try #require(
+                    name.2, "the help text of \(name.1) must follow its name, on one line")
+                texts[String(name.1)] = String(help)
+            }
+        }
+        return texts
+    }
+
+    @Test func everyMetricIsListed() throws {
+        let rows = try Self.helpTexts().sorted { $0.key < $1.key }.map { name, help in
+            ["`\(name)`", name.hasSuffix("_total") ? "counter" : "gauge", help]
+        }
+        try ReferencePage("metrics").expect(
+            section: "metrics", toBe: ReferencePage.table(["Metric", "Type", "Description"], rows))
+    }
+
+    @Test func alertsAndTheDashboardUseExistingMetrics() throws {
+        let files = try ["yml", "json"].flatMap {
+            try ReferencePage.sources(in: "deploy/monitoring", extension: $0)
+        }
+        let used = Set(files.flatMap { $0.matches(of: /apus_[a-z_]+/) }.map { String($0.output) })
+        #expect(used.contains("apus_requests_total"))
+        #expect(try used.subtracting(Self.helpTexts().keys) == [])
+    }
+}
