@@ -92,7 +92,7 @@ public enum ApusNode {
     ) async throws -> (port: Int, securePort: Int?, stop: () async throws -> Void) {
         guard let cluster = configuration.cluster else {
             let node = try await Node.start(registry, configuration: configuration, logger: logger) { error in
-                report("stopping, nothing more is acknowledged: \(error)")
+                report("stopping after a fatal error: \(error)")
                 _exit(74)
             }
             return (node.port, node.securePort, node.stop)
@@ -100,7 +100,7 @@ public enum ApusNode {
         let node = try await MemberNode.start(
             registry, configuration: configuration, cluster: cluster, logger: logger, say: say
         ) { failure in
-            report("stopping, nothing more is acknowledged: \(failure)")
+            report("stopping after a fatal error: \(failure)")
             _exit(failure.exitCode)
         }
         return (node.port, node.securePort, node.stop)
@@ -125,6 +125,6 @@ private struct UnknownKind: Error, CustomStringConvertible {
     var known: [String]
 
     var description: String {
-        "--pause names the kind \"\(name)\", and this program has \(known.sorted().joined(separator: ", "))"
+        "unknown kind \"\(name)\" in --pause; expected one of: \(known.sorted().joined(separator: ", "))"
     }
 }

@@ -28,9 +28,10 @@ extension ApusNode {
         public var stopTimeout: Duration = .seconds(10)
         /// Whether a trap in an actor's code fails only that actor, instead of crashing the process.
         ///
-        /// Trap handling installs process-wide handlers for SIGILL, SIGTRAP, SIGFPE, SIGABRT, SIGSEGV and SIGBUS,
-        /// and exits the process if a trap leaves threads deadlocked. Turn it off to leave those signals to your
-        /// own crash reporter. Handlers that another node of the process has installed stay in place.
+        /// Trap handling installs process-wide handlers for SIGILL, SIGTRAP, SIGFPE, SIGABRT, SIGSEGV and
+        /// SIGBUS, and exits the process if a trap leaves threads deadlocked. Turn it off to leave those
+        /// signals to your own crash reporter. Handlers that another node of the process has installed stay
+        /// in place.
         public var handlesTraps = true
         public var logger = Logger(label: "apus")
 
@@ -134,5 +135,7 @@ extension BrowserOrigins {
 
 struct NoOrigin: Error, CustomStringConvertible {
     var text: String
-    var description: String { "\"\(text)\" is no origin; needed is https://HOST, http://HOST:PORT, or *" }
+    var description: String {
+        "\"\(text)\" is not a valid origin; expected https://HOST, http://HOST:PORT or *"
+    }
 }

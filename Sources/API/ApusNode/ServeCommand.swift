@@ -14,8 +14,9 @@ import Darwin
 /// The flags of a node, each of which can also be given by the environment.
 struct ServeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: program, abstract: "Serves the actors of this program until SIGTERM or SIGINT.",
-        discussion: "The word `serve` may stand before the flags. Flags win over the environment.",
+        commandName: program, abstract: "Serve this program's actors until SIGTERM or SIGINT.",
+        discussion:
+            "You can put the word `serve` before the options. Options override environment variables.",
         version: "\(program), on Apus \(Release.version)")
 
     /// As people have called it.
@@ -23,52 +24,56 @@ struct ServeCommand: ParsableCommand {
         CommandLine.arguments.first?.split(separator: "/").last.map(String.init) ?? "serve"
     }
 
-    @Option(help: "The data directory, made if it is absent. Environment: APUS_DATA.")
+    @Option(help: "The data directory. It is created if it does not exist. Environment: APUS_DATA.")
     var data: String = Self.environment("APUS_DATA") ?? "./apus-data"
 
-    @Option(help: "HOST:PORT for clients; port 0 takes a free one. Environment: APUS_LISTEN.")
+    @Option(
+        help: "The HOST:PORT to listen on for clients. Port 0 selects a free port. Environment: APUS_LISTEN.")
     var listen = ListenAddress(argument: Self.environment("APUS_LISTEN") ?? "") ?? .standard
 
-    @OptionGroup(title: "With TLS") var secure: TLSOptions
+    @OptionGroup(title: "TLS") var secure: TLSOptions
 
-    @OptionGroup(title: "Who is let in") var access: AccessOptions
+    @OptionGroup(title: "Access control") var access: AccessOptions
 
     @Option(
         name: .customLong("allow-origin"),
         help: ArgumentHelp(
             """
-            Let web pages of an origin call the node, such as https://shop.example; several times for \
-            several. * lets all pages in. Environment: APUS_ALLOW_ORIGIN, with spaces between several.
+            Allow web pages from this origin, such as https://shop.example, to call the node. Repeat for \
+            several origins, or pass * for all. Environment: APUS_ALLOW_ORIGIN (space-separated).
             """, valueName: "origin"))
     var allowOrigin: [String] =
         Self.environment("APUS_ALLOW_ORIGIN")?.split(separator: " ").map(String.init) ?? []
 
-    @OptionGroup(title: "In a cluster") var membership: ClusterOptions
+    @OptionGroup(title: "Cluster") var membership: ClusterOptions
 
     @OptionGroup(title: "Upgrades") var upgrades: UpgradeOptions
 
     @OptionGroup(title: "Threads") var threads: ThreadOptions
 
-    @Option(name: .customLong("idle-seconds"), help: "Idle time until an actor leaves memory, for all kinds.")
+    @Option(
+        name: .customLong("idle-seconds"),
+        help: "Seconds of inactivity before an actor hibernates. Applies to all kinds.")
     var idleSeconds: Double?
 
     @Option(
         help: ArgumentHelp(
             """
-            Let the runs of a kind stand still at this node, each until `apus runs resume`; several times \
-            for several kinds, * for all. Environment: APUS_PAUSE, with spaces between several.
+            Pause every run of this kind on this node until you resume it with `apus runs resume`. Repeat \
+            for several kinds, or pass * for all. Environment: APUS_PAUSE (space-separated).
             """, valueName: "kind"))
     var pause: [String] = Self.environment("APUS_PAUSE")?.split(separator: " ").map(String.init) ?? []
 
     @Option(
         name: .customLong("log"),
-        help: "trace, debug, info, notice, warning, error or critical. Environment: APUS_LOG.")
+        help: "The log level: trace, debug, info, notice, warning, error or critical. Environment: APUS_LOG.")
     var logLevel: Logger.Level = Self.environment("APUS_LOG").flatMap(Logger.Level.init(rawValue:)) ?? .notice
 
     @Option(
         name: .customLong("log-format"),
         help: ArgumentHelp(
-            "text, or json for an object a line. Environment: APUS_LOG_FORMAT.", valueName: "form"))
+            "The log format: text, or json for one object per line. Environment: APUS_LOG_FORMAT.",
+            valueName: "form"))
     var logFormat: LogFormat =
         Self.environment("APUS_LOG_FORMAT").flatMap(LogFormat.init(rawValue:)) ?? .text
 
@@ -78,20 +83,21 @@ struct ServeCommand: ParsableCommand {
     @Option(
         help: ArgumentHelp(
             """
-            Serve nothing: say which of the runs that `apus runs save` has put into the file would not go on \
-            with this program, and exit with 1 if any.
+            Instead of serving, replay the runs in this file (created by `apus runs save`) and list those \
+            that are incompatible with this program. Exit with status 1 if there are any.
             """, valueName: "file"))
     var verify: String?
 
     func validate() throws {
         if let text = Self.environment("APUS_LISTEN"), ListenAddress(argument: text) == nil {
-            throw ValidationError("APUS_LISTEN is \"\(text)\", needed is HOST:PORT")
+            throw ValidationError("APUS_LISTEN is \"\(text)\"; expected HOST:PORT")
         }
         if let text = Self.environment("APUS_LOG"), Logger.Level(rawValue: text) == nil {
-            throw ValidationError("APUS_LOG is \"\(text)\", which is no log level")
+            throw ValidationError(
+                "APUS_LOG is \"\(text)\"; expected trace, debug, info, notice, warning, error or critical")
         }
         if let text = Self.environment("APUS_LOG_FORMAT"), LogFormat(rawValue: text) == nil {
-            throw ValidationError("APUS_LOG_FORMAT is \"\(text)\", needed is text or json")
+            throw ValidationError("APUS_LOG_FORMAT is \"\(text)\"; expected text or json")
         }
         _ = try origins
         if let idleSeconds, !(idleSeconds >= 0) {
@@ -116,7 +122,7 @@ struct ServeCommand: ParsableCommand {
         if let flag { return flag }
         guard let text = environment(name) else { return nil }
         guard let number = Int(text) else {
-            throw ValidationError("\(name) is \"\(text)\", needed is a number")
+            throw ValidationError("\(name) is \"\(text)\"; expected a number")
         }
         return number
     }

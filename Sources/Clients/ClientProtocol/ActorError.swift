@@ -53,7 +53,7 @@ extension ActorError {
         case ("message", "too_large"), ("message", "too_many"), ("message", "too_deep"): 413
         case ("queue", "full"), ("outbox", "full"), ("node", "overloaded"): 429
         case ("session", "expired"), ("actor", "destroyed"), ("queue", "message_expired"): 410
-        case ("session", "too_many_subscriptions"): 429
+        case ("session", "too_many_subscriptions"), ("session", "too_many_waiting"): 429
         case ("node", "not_owner"): 421
         case ("node", _), ("cluster", "unavailable"), ("actor", "quarantined"), ("actor", "parked"),
             ("actor", "state_unreadable"), ("actor", "database_unreadable"), ("cluster", "upgrade_pending"):

@@ -173,8 +173,10 @@ public final class ClusterAdministrator: ClusterAdministration {
         if let time = await control.timeWithoutMajority() {
             document.isOutdated = true
             document.message =
-                "this node hears no majority of the voters, and last did \(time.components.seconds) s ago: "
-                + "what it tells of the cluster is what it knew then"
+                """
+                this node has not reached a majority of the voters for \(time.components.seconds) s; this \
+                information may be out of date
+                """
         }
         return document
     }

@@ -34,10 +34,15 @@ public struct FrameCatalog: Hashable, Sendable {
         public var description: String {
             switch self {
             case .reserved(let entry):
-                "\(entry.name) asks for kind \(entry.kind.rawValue); kinds below "
-                    + "\(FrameKind.firstForUsers.rawValue) are the mesh's own"
+                """
+                \(entry.name) uses frame kind \(entry.kind.rawValue), but kinds below \
+                \(FrameKind.firstForUsers.rawValue) are reserved for the mesh
+                """
             case .taken(let entry, let other):
-                "\(entry.name) asks for kind \(entry.kind.rawValue), which \(other.name) has"
+                """
+                \(entry.name) uses frame kind \(entry.kind.rawValue), which is already used by \
+                \(other.name)
+                """
             }
         }
     }
@@ -74,6 +79,6 @@ public struct FrameCatalog: Hashable, Sendable {
     public func objection(to kind: FrameKind, on lane: MeshLane) -> String? {
         if laneBits[Int(kind.rawValue)] & 1 << lane.rawValue != 0 { return nil }
         guard let entry = entry(of: kind) else { return "frames of kind \(kind.rawValue) are not registered" }
-        return "frames of \(entry.name) do not travel on lane \(lane)"
+        return "frames of \(entry.name) are not allowed on lane \(lane)"
     }
 }

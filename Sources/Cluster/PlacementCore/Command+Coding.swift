@@ -153,7 +153,7 @@ extension InSyncChange: WireValue {
         switch try reader.byte() {
         case 1: self = .drop(try ReplicaID(from: &reader))
         case 2: self = .add(try NodeLife(from: &reader))
-        case let tag: throw .unknown(what: "change of the in-sync set", value: UInt64(tag))
+        case let tag: throw .unknown(what: "in-sync set change", value: UInt64(tag))
         }
     }
 
@@ -190,7 +190,7 @@ extension VoterChange: WireValue {
         case 1: self = .addLearner(replica)
         case 2: self = .promote(replica)
         case 3: self = .remove(replica)
-        default: throw .unknown(what: "change of voters", value: UInt64(tag))
+        default: throw .unknown(what: "voter change", value: UInt64(tag))
         }
     }
 

@@ -64,7 +64,7 @@ extension MapUpdate {
         switch try reader.byte() {
         case 1:
             let (from, to) = (try MapVersion(from: &reader), try MapVersion(from: &reader))
-            guard from < to else { throw .invalid("a map update does not lead forward") }
+            guard from < to else { throw .invalid("a map update does not increase the version") }
             update = .delta(
                 MapDelta(
                     from: from, to: to, changes: try reader.values("map changes", limit: 1 << 17)))

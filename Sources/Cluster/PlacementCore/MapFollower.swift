@@ -34,7 +34,7 @@ public struct MapFollower: Hashable, Sendable {
                 }
                 for (number, (old, new)) in zip(map.partitions, newer.partitions).enumerated()
                 where old != new && !new.isNewer(than: old) {
-                    return .contradiction("partition \(number) went back")
+                    return .contradiction("partition \(number) reverted to an older state")
                 }
             }
             map = newer
@@ -62,12 +62,12 @@ extension ClusterMap {
             return version > formatVersion ? nil : "the format version did not increase"
         case .node(let node):
             guard let old = self[node.id], old.incarnation > node.incarnation else { return nil }
-            return "node \(node.id.rawValue) went back"
+            return "node \(node.id.rawValue) reverted to an older incarnation"
         case .left(let node):
-            return self[node] == nil ? "node \(node.rawValue) left before it came" : nil
+            return self[node] == nil ? "node \(node.rawValue) left without having joined" : nil
         case .partition(let id, let partition):
             guard let old = self[id] else { return "partition \(id.rawValue) does not exist" }
-            return partition.isNewer(than: old) ? nil : "partition \(id.rawValue) went back"
+            return partition.isNewer(than: old) ? nil : "partition \(id.rawValue) reverted to an older state"
         }
     }
 

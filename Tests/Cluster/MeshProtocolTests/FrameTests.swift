@@ -145,7 +145,7 @@ struct FrameTests {
         #expect(catalog.objection(to: append.kind, on: .control) == nil)
         #expect(
             catalog.objection(to: append.kind, on: .bulk)
-                == "frames of consensus.append do not travel on lane bulk")
+                == "frames of consensus.append are not allowed on lane bulk")
         #expect(
             catalog.objection(to: FrameKind(rawValue: 41), on: .bulk)
                 == "frames of kind 41 are not registered")

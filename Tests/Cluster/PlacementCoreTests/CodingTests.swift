@@ -178,7 +178,7 @@ struct CodingTests {
         #expect(throws: WireError.integerOverflow) {
             try ClusterEntry.decode([1, 0, 1, 6, 1, 0x80, 0x80, 0x80, 0x80, 0x10])
         }
-        #expect(throws: WireError.invalid("a map update does not lead forward")) {
+        #expect(throws: WireError.invalid("a map update does not increase the version")) {
             try MapUpdate.decode([1, 1, 4, 4, 0])
         }
         #expect(throws: WireError.unknown(what: "map update", value: 3)) { try MapUpdate.decode([1, 3]) }

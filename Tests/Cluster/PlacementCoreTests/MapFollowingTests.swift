@@ -64,9 +64,9 @@ struct MapFollowingTests {
         let next = MapVersion(rawValue: plane.map.version.rawValue + 1)
         let older = ControlPlane(nodes: 2).partition(0)
         let contradictions: [(MapChange, String)] = [
-            (.partition(PartitionID(0), older), "partition 0 went back"),
+            (.partition(PartitionID(0), older), "partition 0 reverted to an older state"),
             (.partition(PartitionID(4), older), "partition 4 does not exist"),
-            (.left(NodeID(rawValue: 9)), "node 9 left before it came"),
+            (.left(NodeID(rawValue: 9)), "node 9 left without having joined"),
         ]
         for (change, sentence) in contradictions {
             let update = Self.delta(from: plane.map.version, to: next, change)

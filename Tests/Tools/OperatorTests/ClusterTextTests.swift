@@ -16,7 +16,7 @@ import Testing
         document.partitions = 256
         let outdated = ClusterText.show(document, .plain)
         #expect(
-            outdated.contains("nodes       3, all up when last heard of")
+            outdated.contains("nodes       3, all up at last contact")
                 && outdated.contains("partitions  256"))
         document = ClusterDocument(member: true)
         (document.cluster, document.node, document.founder, document.leader) = ("c-1", 1, true, 2)
@@ -25,14 +25,14 @@ import Testing
         (document.partitionsAtRisk, document.partitionsWithoutOwner, document.partitionsOffline) = (3, 0, 1)
         #expect(
             ClusterText.show(document, .plain) == [
-                "cluster     c-1", "this node   1, which lets new nodes in", "leader      node 2",
-                "voters      1 2 3", "nodes       4, 3 of them up", "copies      2 of each partition",
-                "partitions  256, 1 offline, 3 with too few copies", "map         version 77",
+                "cluster     c-1", "this node   1 (issues join tokens)", "leader      node 2",
+                "voters      1 2 3", "nodes       4, 3 up", "replicas    2 per partition",
+                "partitions  256, 1 offline, 3 under-replicated", "map         version 77",
             ])
         (document.partitionsAtRisk, document.partitionsOffline, document.founder) = (0, 0, false)
         document.message = "a hint"
         let lines = ClusterText.show(document, .plain)
-        #expect(lines.contains("partitions  256, all well") && lines.contains("this node   1"))
+        #expect(lines.contains("partitions  256, all healthy") && lines.contains("this node   1"))
         #expect(lines.last == "a hint")
     }
 
@@ -54,16 +54,16 @@ import Testing
                     node(3, "up", nil, "alive", health: 6), node(4, "up", nil, nil, health: nil),
                 ]), now: Self.now, .plain
             ) == [
-                "NODE  STATE              FOR  SEEMS                   FOR  "
-                    + "ZONE    CONSENSUS  OWNS  IN SYNC  LEARNS  CLIENTS  MESH",
+                "NODE  STATE              FOR  GOSSIP                  FOR  "
+                    + "ZONE    CONSENSUS  OWNS  IN SYNC  LEARNING  CLIENTS  MESH",
                 "   1  up              1m 30s  (this node)                  "
-                    + "rack-a  voter       128      256       0  b:7420   b:7430",
+                    + "rack-a  voter       128      256         0  b:7420   b:7430",
                 "   2  down, draining  1m 30s  unreachable                  "
-                    + "rack-a              128      256       0  b:7420   b:7430",
+                    + "rack-a              128      256         0  b:7420   b:7430",
                 "   3  up              1m 30s  alive, health 6 of 8  5.0 s  "
-                    + "rack-a              128      256       0  b:7420   b:7430",
+                    + "rack-a              128      256         0  b:7420   b:7430",
                 "   4  up              1m 30s                               "
-                    + "rack-a              128      256       0  b:7420   b:7430",
+                    + "rack-a              128      256         0  b:7420   b:7430",
             ])
     }
 
@@ -84,15 +84,15 @@ import Testing
         ])
         #expect(
             ClusterText.partitions(document, .plain) == [
-                "PARTITION  STATE    EPOCH  OWNER  IN SYNC  LEARNING  WANTED ON",
+                "PARTITION  STATE    EPOCH  OWNER  IN SYNC  LEARNING  TARGETS",
                 "        0  ok           3      1  1 2                1 3",
                 "        1  unowned      3      -  1 2      3         1 3",
-                "        2  ok           3      2  1 2                1 3        "
-                    + "records were given up 1 times",
+                "        2  ok           3      2  1 2                1 3      "
+                    + "data loss accepted 1 times",
             ])
         #expect(ClusterText.partitions(document, onlyTroubled: true, .plain).count == 2)
         #expect(ClusterText.partitions(document, on: 3, .plain).count == 2)
-        #expect(ClusterText.partitions(document, on: 9, .plain) == ["there are none"])
+        #expect(ClusterText.partitions(document, on: 9, .plain) == ["no matching partitions"])
         #expect(
             ClusterText.partitions(
                 PartitionsDocument(partitions: [Self.partition(0, "ok", 1)]), onlyTroubled: true, .plain)
@@ -110,7 +110,7 @@ import Testing
             ])
         #expect(
             ClusterText.tokens(TokensDocument(tokens: []), now: Self.now, .plain)
-                == ["there are no join tokens"])
+                == ["no join tokens"])
     }
 
     @Test("D29: no cluster is founded where one of the seeds knows one")
@@ -121,7 +121,7 @@ import Testing
         #expect(ClusterText.objection(to: none, at: here, seeds: []) == nil)
         #expect(ClusterText.objection(to: none, at: here, seeds: [(there, none)]) == nil)
         let own = ClusterText.objection(to: member, at: here, seeds: [(there, none)])
-        #expect(own?.contains("http://a:1 is a member of cluster c-9 already") == true)
+        #expect(own?.contains("http://a:1 is already a member of cluster c-9") == true)
         let seed = ClusterText.objection(to: none, at: here, seeds: [(here, none), (there, member)])
         #expect(seed?.contains("apus cluster join http://b:2 --node http://a:1") == true)
     }

@@ -53,7 +53,7 @@ extension ProcessTests {
             try FileManager.default.copyItem(atPath: node, toPath: kept)
             try replace(node, with: fixture.all[1].data + "/cluster/node.pem")
             try await expectEnd(
-                try fixture.spawn(last), ["node.pem was issued to node", "back its own file"])
+                try fixture.spawn(last), ["node.pem was issued to node", "restore the original file"])
             try replace(node, with: kept)
         }
 
@@ -64,7 +64,7 @@ extension ProcessTests {
             try await fixture.order(HTTPClient(), fixture.all[last], "/cluster/init", "{}")
             print(
                 try await stranger.line(
-                    containing: "the two belong to different clusters, or the authority was replaced; join",
+                    containing: "the nodes belong to different clusters, or the authority was replaced; join",
                     within: .seconds(60)))
             let first = try #require(fixture.all[0].process)
             print(
@@ -73,7 +73,7 @@ extension ProcessTests {
             // Founding again beside a cluster that is known is refused, too.
             let again = try await HTTPClient().send(
                 .POST, "/cluster/init", "{}", port: fixture.all[last].port)
-            #expect(again.text.contains("start it with an empty data directory"), "\(again.text)")
+            #expect(again.text.contains("with an empty data directory"), "\(again.text)")
             try await stranger.terminateAtOnce()
         }
 
@@ -99,7 +99,7 @@ extension ProcessTests {
                 MeshAddress(host: "127.0.0.1", port: UInt16(fixture.all[0].meshPort)))
             let reason = try #require(await reasons.stream.first { _ in true })
             print(reason)
-            let words = "speaks mesh protocol 1 to 2, the peer 7 to 9: upgrade the older program"
+            let words = "versions 1 to 2, but the peer supports 7 to 9: upgrade the older program"
             #expect("\(reason)".contains(words))
             #expect(reason.needsOperator)
             await transport.close()

@@ -152,7 +152,7 @@ extension ProcessTests {
                 for node in lonely {
                     try await expectHealth(503, of: fixture.all[node].port)
                     let answer = try await client.send(.GET, "/cluster", port: fixture.all[node].port)
-                    #expect(answer.text.contains("hears no majority"), "\(answer.text)")
+                    #expect(answer.text.contains("not reached a majority"), "\(answer.text)")
                 }
             }
             let (served, keys) = await attempt

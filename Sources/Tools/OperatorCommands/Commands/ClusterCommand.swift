@@ -4,18 +4,17 @@ import Foundation
 
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "cluster", abstract: "Makes a cluster of nodes, and looks after it.",
+        commandName: "cluster", abstract: "Create and manage a cluster.",
         discussion: """
-            A node takes part in a cluster if it was started with --mesh. One of them
-            founds the cluster:
+            Start each node with --mesh. Bootstrap the cluster on one node:
               apus cluster init --node http://a:7420 --seed http://b:7420
-            and lets the others in:
+            Then join the other nodes:
               apus cluster token --node http://a:7420 --file join.token
-              apus cluster join http://a:7420 --node http://b:7420 \\
-                --token-file join.token
+              apus cluster join http://a:7420 --node http://b:7420 --token-file join.token
 
-            These commands need no password: keep the port for clients on a network
-            that you trust.
+            If the nodes require authentication, these commands need a token with the cluster scope. \
+            Otherwise, a node accepts them only from its own machine, unless it was started with \
+            --open.
             """,
         subcommands: [
             Show.self, Init.self, Join.self, TokenCommand.self, Nodes.self, Partitions.self, Promote.self,
@@ -24,7 +23,7 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Show: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Says which cluster the node belongs to, and whether all is well with it.")
+            abstract: "Show the cluster's identity and health.")
 
         @OptionGroup var common: CommonOptions
 
@@ -40,14 +39,14 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Nodes: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the nodes of the cluster.",
+            abstract: "List the cluster's nodes.",
             discussion: """
-                STATE is what the cluster goes by: joining, up, or down.
-                SEEMS is what the node that was asked has noticed by itself, and a hint:
-                  alive        it answers
-                  suspect      it did not answer somebody, and may still object
-                  unreachable  it did not object in time
-                  left         its process has ended in order
+                STATE is the status recorded by the control plane: joining, up or down.
+                GOSSIP is the view of the node that you queried, and is only a hint:
+                  alive        the node responds
+                  suspect      it missed a probe and can still refute the suspicion
+                  unreachable  it did not refute the suspicion in time
+                  left         it shut down gracefully
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -64,22 +63,22 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Partitions: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the partitions: who owns each, and where its copies are.",
+            abstract: "List partitions with their owners and replicas.",
             discussion: """
                 States:
-                  ok       as many copies in sync as the replication factor says
-                  atRisk   fewer: another failure could take the partition away
-                  unowned  nobody serves it at the moment
-                  offline  no copy in sync is there: it waits for one of them, or for
+                  ok       the in-sync replicas meet the replication factor
+                  atRisk   too few replicas are in sync; another failure could cause an outage
+                  unowned  no node is serving the partition at the moment
+                  offline  no in-sync replica is available; wait for one to return, or use
                            `apus cluster promote`
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Flag(help: "Only those that are not ok.")
+        @Flag(help: "Show only partitions that are not ok.")
         var troubled = false
 
-        @Option(help: ArgumentHelp("Only those with a copy on this node.", valueName: "node"))
+        @Option(help: ArgumentHelp("Show only partitions with a replica on this node.", valueName: "node"))
         var on: UInt64?
 
         func run() async throws {
@@ -95,36 +94,38 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Promote: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets others serve what a node served that is gone, or gives one partition to a node.",
+            abstract: "Fail over from a lost node, or change a partition's owner.",
             discussion: """
                   apus cluster promote --down NODE
-                      Declares that the node is gone. Others with copies in sync take
-                      over what it owned. If its process still runs, it stops serving
-                      and must be started again.
+                      Declare the node down. Nodes with in-sync replicas take over its
+                      partitions. If its process is still running, it stops serving and
+                      must be restarted.
                   apus cluster promote PARTITION NODE
-                      Gives one partition to a node that has a copy in sync.
-                      Nothing is lost.
+                      Make a node with an in-sync replica the owner. No data is lost.
                   apus cluster promote PARTITION NODE --accept-data-loss
-                      The last resort for a partition none of whose copies in sync
-                      will ever come back.
+                      Use this as a last resort, when none of the partition's in-sync
+                      replicas will ever return.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Argument(help: "The number of the partition.")
+        @Argument(help: "The partition number.")
         var partition: UInt32?
 
-        @Argument(help: "The number of the node that shall own it.")
+        @Argument(help: "The ID of the new owner.")
         var node: UInt64?
 
-        @Option(help: ArgumentHelp("The number of the node that is gone.", valueName: "node"))
+        @Option(help: ArgumentHelp("The ID of the node to declare down.", valueName: "node"))
         var down: UInt64?
 
         @Flag(
-            help: "With --down: also if that is the only voter, without which nobody can change the cluster.")
+            help: """
+                With --down, confirm that you want to declare the only voter down. The cluster cannot \
+                change until it restarts.
+                """)
         var onlyVoter = false
 
-        @Flag(help: "Acknowledged records that the node does not have are given up.")
+        @Flag(help: "Accept the loss of any acknowledged records that the new owner does not have.")
         var acceptDataLoss = false
 
         func validate() throws {
@@ -132,7 +133,7 @@ struct ClusterCommand: AsyncParsableCommand {
                 down == nil
                 ? partition != nil && node != nil : partition == nil && node == nil && !acceptDataLoss
             guard isWhole else {
-                throw ValidationError("give either PARTITION and NODE, or --down NODE")
+                throw ValidationError("specify either PARTITION and NODE, or --down NODE")
             }
         }
 
@@ -152,24 +153,24 @@ struct ClusterCommand: AsyncParsableCommand {
 
     struct Move: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Says where the copies of a partition should be, the wanted owner first.",
+            abstract: "Assign a partition's replicas to specific nodes.",
             discussion: """
-                The nodes get their copies one after the other, then those that are not
-                wanted go. Nothing is interrupted until the owner changes, which takes a
-                moment.
+                The new replicas are created one at a time, then the old replicas are removed. The \
+                partition stays available, except for a brief pause if its owner changes.
                 """)
 
         @OptionGroup var common: CommonOptions
 
-        @Argument(help: "The number of the partition.")
+        @Argument(help: "The partition number.")
         var partition: UInt32
 
-        @Argument(help: "The numbers of the nodes, as many as the replication factor says.")
+        @Argument(help: "One node ID per replica, with the intended owner first.")
         var nodes: [UInt64]
 
         func validate() throws {
             guard Set(nodes).count == nodes.count else {
-                throw ValidationError("a node can have one copy only: name different nodes")
+                throw ValidationError(
+                    "a node can hold only one replica of a partition; specify different nodes")
             }
         }
 

@@ -9,8 +9,8 @@ extension ActorsCommand {
             commandName: "export", abstract: "Export an actor's database to an SQLite file.",
             usage: "apus actors export <kind> <key> ... <file>",
             discussion: """
-                The file is a consistent snapshot, even if the actor writes during the export. An existing
-                file is replaced, and its -wal, -shm and -journal files are deleted.
+                The file is a consistent snapshot, even if the actor writes during the export. An \
+                existing file is replaced, and its -wal, -shm and -journal files are deleted.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -32,8 +32,8 @@ extension ActorsCommand {
             commandName: "import", abstract: "Replace an actor's database with an SQLite file or SQL dump.",
             usage: "apus actors import <kind> <key> ... <file>",
             discussion: """
-                The actor must exist. The import is atomic, and includes the migrations that the file lacks
-                according to its PRAGMA user_version. The file is not modified.
+                The actor must exist. The import is atomic, and includes the migrations that the file \
+                lacks according to its PRAGMA user_version. The file is not modified.
                 """)
 
         @OptionGroup var common: CommonOptions

@@ -12,10 +12,12 @@ struct SQLCommand: AsyncParsableCommand {
         discussion: """
             apus sql agent a-1 "SELECT role, content FROM messages ORDER BY id DESC LIMIT 5"
 
-            Omit the SQL to show the schema. Pass - to read a script from standard input.
-            The SQL is read-only unless you pass --write. A write is one transaction, which is durable when
-            the command exits. The actor's code is not notified.
-            In CSV output, text that a spreadsheet would run as a formula is prefixed with an apostrophe.
+            Omit the SQL to show the schema. Pass - to read a script from standard input. The SQL is \
+            read-only unless you pass --write. A write is one transaction, which is durable when the \
+            command exits. The actor's code is not notified.
+
+            In CSV output, text that a spreadsheet would run as a formula is prefixed with an \
+            apostrophe.
             """)
 
     @OptionGroup var common: CommonOptions

@@ -10,17 +10,17 @@ package enum ClusterText {
             guard let value else { return }
             lines.append(style(.faint, name.padded(to: 12)) + value)
         }
-        let part = cluster.founder == true ? ", which lets new nodes in" : ""
+        let part = cluster.founder == true ? " (issues join tokens)" : ""
         line("cluster", cluster.cluster.map { Phrases.oneLine($0) })
         line("this node", cluster.node.map { "\($0)\(part)" })
         line("leader", cluster.leader.map { "node \($0)" })
         line("voters", cluster.voters.map { numbers($0) })
         if let nodes = cluster.nodes, let up = cluster.nodesUp {
-            var text = up == nodes ? "\(nodes), all up" : "\(nodes), \(up) of them up"
-            if cluster.isOutdated == true { text += " when last heard of" }
+            var text = up == nodes ? "\(nodes), all up" : "\(nodes), \(up) up"
+            if cluster.isOutdated == true { text += " at last contact" }
             line("nodes", up == nodes ? text : style(.yellow, text))
         }
-        line("copies", cluster.replicationFactor.map { "\($0) of each partition" })
+        line("replicas", cluster.replicationFactor.map { "\($0) per partition" })
         if let count = cluster.partitions { line("partitions", "\(count)\(troubles(of: cluster, style))") }
         line("map", cluster.mapVersion.map { "version \($0)" })
         line("format", cluster.formatVersion.map { "version \($0)" })
@@ -57,21 +57,22 @@ package enum ClusterText {
         var parts: [String] = []
         if let count = cluster.partitionsOffline, count > 0 { parts.append(style(.red, "\(count) offline")) }
         if let count = cluster.partitionsWithoutOwner, count > 0 {
-            parts.append(style(.yellow, "\(count) without owner"))
+            parts.append(style(.yellow, "\(count) without an owner"))
         }
         if let count = cluster.partitionsAtRisk, count > 0 {
-            parts.append(style(.yellow, "\(count) with too few copies"))
+            parts.append(style(.yellow, "\(count) under-replicated"))
         }
         if parts.isEmpty {
-            return cluster.partitionsOffline == nil || cluster.isOutdated == true ? "" : ", all well"
+            return cluster.partitionsOffline == nil || cluster.isOutdated == true ? "" : ", all healthy"
         }
         return ", " + parts.joined(separator: ", ")
     }
 
     package static func nodes(_ document: NodesDocument, now: Instant, _ style: Style) -> [String] {
         var table = TextTable([
-            ("NODE", .right), ("STATE", .left), ("FOR", .right), ("SEEMS", .left), ("FOR", .right),
-            ("ZONE", .left), ("CONSENSUS", .left), ("OWNS", .right), ("IN SYNC", .right), ("LEARNS", .right),
+            ("NODE", .right), ("STATE", .left), ("FOR", .right), ("GOSSIP", .left), ("FOR", .right),
+            ("ZONE", .left), ("CONSENSUS", .left), ("OWNS", .right), ("IN SYNC", .right),
+            ("LEARNING", .right),
             ("CLIENTS", .left), ("MESH", .left),
         ])
         for node in document.nodes {
@@ -120,11 +121,13 @@ package enum ClusterText {
             return isThere && (!onlyTroubled || partition.state != "ok")
         }
         guard !shown.isEmpty else {
-            return [onlyTroubled ? "all \(document.partitions.count) partitions are ok" : "there are none"]
+            return [
+                onlyTroubled ? "all \(document.partitions.count) partitions are ok" : "no matching partitions"
+            ]
         }
         var table = TextTable([
             ("PARTITION", .right), ("STATE", .left), ("EPOCH", .right), ("OWNER", .right),
-            ("IN SYNC", .left), ("LEARNING", .left), ("WANTED ON", .left), ("", .left),
+            ("IN SYNC", .left), ("LEARNING", .left), ("TARGETS", .left), ("", .left),
         ])
         for partition in shown {
             let losses = partition.dataLossGeneration
@@ -134,7 +137,7 @@ package enum ClusterText {
                 .init(String(partition.epoch)), .init(partition.owner.map(String.init) ?? "-"),
                 .init(numbers(partition.inSync)), .init(numbers(partition.learners)),
                 .init(numbers(partition.targets)),
-                .init(losses == 0 ? "" : "records were given up \(losses) times", .red),
+                .init(losses == 0 ? "" : "data loss accepted \(losses) times", .red),
             ])
         }
         return table.lines(style)
@@ -149,7 +152,7 @@ package enum ClusterText {
     }
 
     package static func tokens(_ document: TokensDocument, now: Instant, _ style: Style) -> [String] {
-        guard !document.tokens.isEmpty else { return ["there are no join tokens"] }
+        guard !document.tokens.isEmpty else { return ["no join tokens"] }
         var table = TextTable([("TOKEN", .left), ("USED", .right), ("OF", .right), ("EXPIRES", .left)])
         for token in document.tokens {
             let expiry = Instant(token.expiresAt)
@@ -169,14 +172,18 @@ package enum ClusterText {
     ) -> String? {
         if own.member {
             return
-                "the node at \(node) is a member of cluster \(own.cluster ?? "(unknown)") already; nothing "
-                + "was done (--once makes this no failure)"
+                """
+                the node at \(node) is already a member of cluster \(own.cluster ?? "(unknown)"); nothing \
+                was changed (pass --once to treat this as success)
+                """
         }
         guard let (seed, known) = seeds.first(where: { $0.1.member }) else { return nil }
         return
-            "the node at \(seed) is a member of cluster \(known.cluster ?? "(unknown)"): let this node join "
-            + "that one with `apus cluster join \(seed) --node \(node)`; if this node has lost its data, "
-            + "founding again would make a second cluster"
+            """
+            the node at \(seed) is already a member of cluster \(known.cluster ?? "(unknown)"); join it \
+            with `apus cluster join \(seed) --node \(node)`, because bootstrapping again would create a \
+            second cluster
+            """
     }
 
     private static func numbers(_ numbers: [UInt64]) -> String {
