@@ -31,12 +31,28 @@ public struct DeduplicationCore: Sendable {
         case deleteRange(from: [UInt8], through: [UInt8])
     }
 
-    public static let version: UInt8 = 1
+    /// What is stored under an idempotency key or a deduplication key.
+    public struct Entry: Hashable, Sendable {
+        /// nil: the key is bound to its request, which has no stored outcome.
+        public var outcome: Outcome?
+        /// Microseconds since 1970.
+        public var time: UInt64
+        /// nil for deduplication keys, and for keys that were stored before format version 3.
+        public var fingerprint: RequestFingerprint?
+
+        /// Whether the entry is past its retention, and only waits for the next sweep.
+        public func isExpired(at now: UInt64) -> Bool { now > time && now - time > retentionMicros }
+    }
+
+    /// Version 2 adds the fingerprint. An entry without one is still written as version 1.
+    public static let version: UInt8 = 2
     /// How long keys and silent sessions are remembered, in microseconds.
     public static let retentionMicros: UInt64 = 24 * 3600 * 1_000_000
     /// The acknowledged line moves in steps of this many requests, so that not every record carries it.
     public static let trimStep: UInt64 = 64
     public static let keyBytesMax = 255
+    /// Approximately how much of a record one call of `sweep` may fill.
+    public static let sweepBytesMax = 256 << 10
 
     private struct Session: Sendable {
         /// Everything up to here is forgotten, and that is stored.
@@ -46,8 +62,10 @@ public struct DeduplicationCore: Sendable {
     }
 
     private var sessions: [SessionID: Session] = [:]
-    private var keys: [RequestIdentityID: (outcome: Outcome, time: UInt64)] = [:]
+    private var keys: [RequestIdentityID: Entry] = [:]
     private var nextSweep: UInt64 = 0
+    /// Keys and sessions that the current sweep has not deleted yet, the next one last.
+    private var unswept: [RequestIdentityID] = []
     /// Storage may have keys from this identifier on that were not restored yet; nil: it has none.
     public var unreadFrom: [UInt8]?
 
@@ -73,20 +91,38 @@ public struct DeduplicationCore: Sendable {
             if let outcome = session.outcomes[sequence] { return .known(outcome) }
             return sequence <= session.floor ? .expired : .new
         case .key, .message:
-            return keys[identity].map { .known($0.outcome) } ?? .new
+            return keys[identity]?.outcome.map { .known($0) } ?? .new
         }
     }
 
+    /// The stored entry of a key; nil for an unknown key or a request of a session.
+    public func entry(for identity: RequestIdentityID) -> Entry? { keys[identity] }
+
+    /// Binds a key to a request that has no outcome yet. The request still counts as new.
+    /// - Returns: what to store.
+    public mutating func bind(
+        _ key: RequestIdentityID, to fingerprint: RequestFingerprint, at time: UInt64
+    ) -> [Change] {
+        let entry = Entry(outcome: nil, time: time, fingerprint: fingerprint)
+        keys[key] = entry
+        return [.put(id: key.encoded, Self.encode(entry))]
+    }
+
     /// Remembers the outcome of a request, in place of an earlier one of the same request.
-    /// - Parameter acknowledged: the session has seen the replies of all requests up to this one.
+    /// - Parameters:
+    ///   - acknowledged: the session has seen the replies of all requests up to this one.
+    ///   - fingerprint: binds a key to its request; nil keeps the key's current binding.
     /// - Returns: what to store in the same record as the effect.
     public mutating func record(
-        _ identity: RequestIdentityID, _ outcome: Outcome, acknowledged: UInt64 = 0, at time: UInt64
+        _ identity: RequestIdentityID, _ outcome: Outcome, acknowledged: UInt64 = 0,
+        fingerprint: RequestFingerprint? = nil, at time: UInt64
     ) -> [Change] {
-        var changes: [Change] = [.put(id: identity.encoded, Self.encode(outcome, time))]
+        var entry = Entry(outcome: outcome, time: time)
+        if case .key = identity { entry.fingerprint = fingerprint ?? keys[identity]?.fingerprint }
+        var changes: [Change] = [.put(id: identity.encoded, Self.encode(entry))]
         switch identity {
         case .key, .message:
-            keys[identity] = (outcome, time)
+            keys[identity] = entry
         case .session(let id, let sequence):
             var session = sessions.removeValue(forKey: id) ?? Session(floor: 0, lastUsed: time, outcomes: [:])
             session.outcomes[sequence] = outcome
@@ -108,28 +144,44 @@ public struct DeduplicationCore: Sendable {
     }
 
     /// Forgets keys and sessions that were silent for the retention time; looks at most once an hour.
+    ///
+    /// One call deletes at most `sweepBytesMax` of identifiers, and later calls continue.
     public mutating func sweep(_ time: UInt64) -> [Change] {
         // A key that is forgotten before it is read would come back.
-        guard time >= nextSweep, unreadFrom == nil else { return [] }
-        nextSweep = time + Self.retentionMicros / 24
-        guard time > Self.retentionMicros else { return [] }
-        let line = time - Self.retentionMicros
+        guard time >= nextSweep || !unswept.isEmpty, unreadFrom == nil else { return [] }
+        let line = time > Self.retentionMicros ? time - Self.retentionMicros : 0
+        if unswept.isEmpty {
+            nextSweep = time + Self.retentionMicros / 24
+            let old = keys.filter { $0.value.time < line }.keys.map { (key: $0, id: $0.encoded) }
+            let silent = sessions.filter { $0.value.lastUsed < line }.keys.sorted(by: >)
+            unswept = silent.map { .session($0, sequence: 0) }
+            unswept += old.sorted { $1.id.lexicographicallyPrecedes($0.id) }.map(\.key)
+        }
         var changes: [Change] = []
-        let old = keys.filter { $0.value.time < line }.keys.map { (key: $0, id: $0.encoded) }
-        for (key, id) in old.sorted(by: { $0.id.lexicographicallyPrecedes($1.id) }) {
-            keys[key] = nil
-            changes.append(.delete(id: id))
+        var bytes = 0
+        // A key or session may have been used again since it was listed.
+        while bytes < Self.sweepBytesMax, let identity = unswept.popLast() {
+            let id = identity.encoded
+            if case .session(let session, _) = identity {
+                guard sessions[session]?.lastUsed ?? line < line else { continue }
+                sessions[session] = nil
+                changes.append(.delete(id: Self.floorID(session)))
+                changes.append(
+                    .deleteRange(
+                        from: id, through: RequestIdentityID.session(session, sequence: .max).encoded))
+                bytes += 96
+            } else if keys[identity]?.time ?? line < line {
+                keys[identity] = nil
+                changes.append(.delete(id: id))
+                bytes += 8 + id.count
+            }
         }
-        for id in sessions.filter({ $0.value.lastUsed < line }).keys.sorted() {
-            sessions[id] = nil
-            changes.append(.delete(id: Self.floorID(id)))
-            changes.append(
-                .deleteRange(
-                    from: RequestIdentityID.session(id, sequence: 0).encoded,
-                    through: RequestIdentityID.session(id, sequence: .max).encoded))
-        }
+        if unswept.isEmpty { unswept = [] }
         return changes
     }
+
+    /// Whether the next call of `sweep` continues an earlier one.
+    public var isSweeping: Bool { !unswept.isEmpty }
 
     /// What a new actor of the same key takes over from a destroyed one: the newest memories, up to that many
     /// bytes in storage. A session's requests of which the memory is left behind are refused from then on; an
@@ -138,30 +190,32 @@ public struct DeduplicationCore: Sendable {
     public func inheritance(
         bytesMax: Int, _ survives: (Outcome) -> Outcome
     ) -> (core: DeduplicationCore, changes: [Change]) {
-        var memories: [(identity: RequestIdentityID, id: [UInt8], outcome: Outcome, time: UInt64)] = []
-        func add(_ identity: RequestIdentityID, _ outcome: Outcome, _ time: UInt64) {
-            memories.append((identity, identity.encoded, survives(outcome), time))
+        var memories: [(identity: RequestIdentityID, id: [UInt8], entry: Entry)] = []
+        func add(_ identity: RequestIdentityID, _ entry: Entry) {
+            var entry = entry
+            entry.outcome = entry.outcome.map(survives)
+            memories.append((identity, identity.encoded, entry))
         }
-        for (key, memory) in keys { add(key, memory.outcome, memory.time) }
+        for (key, entry) in keys { add(key, entry) }
         for (id, session) in sessions {
             for (sequence, outcome) in session.outcomes {
-                add(.session(id, sequence: sequence), outcome, session.lastUsed)
+                add(.session(id, sequence: sequence), Entry(outcome: outcome, time: session.lastUsed))
             }
         }
         memories.sort { one, other in
-            one.time == other.time
-                ? other.id.lexicographicallyPrecedes(one.id) : one.time > other.time
+            one.entry.time == other.entry.time
+                ? other.id.lexicographicallyPrecedes(one.id) : one.entry.time > other.entry.time
         }
         var floors = sessions.mapValues(\.floor)
         var heir = DeduplicationCore()
         var changes: [Change] = []
         var bytes = 0
         for memory in memories {
-            let value = Self.encode(memory.outcome, memory.time)
+            let value = Self.encode(memory.entry)
             bytes += memory.id.count + value.count
             if bytes <= bytesMax {
                 changes.append(.put(id: memory.id, value))
-                heir.take(memory.identity, memory.outcome, memory.time)
+                heir.take(memory.identity, memory.entry)
             } else if case .session(let id, let sequence) = memory.identity {
                 floors[id] = max(floors[id] ?? 0, sequence)
             }
@@ -174,11 +228,11 @@ public struct DeduplicationCore: Sendable {
         return (heir, changes)
     }
 
-    private mutating func take(_ identity: RequestIdentityID, _ outcome: Outcome, _ time: UInt64) {
+    private mutating func take(_ identity: RequestIdentityID, _ entry: Entry) {
         switch identity {
         // What was recorded meanwhile is newer.
-        case .key, .message: if keys[identity] == nil { keys[identity] = (outcome, time) }
-        case .session(let id, let sequence): restore(id, time) { $0.outcomes[sequence] = outcome }
+        case .key, .message: if keys[identity] == nil { keys[identity] = entry }
+        case .session(let id, let sequence): restore(id, entry.time) { $0.outcomes[sequence] = entry.outcome }
         }
     }
 
@@ -186,7 +240,7 @@ public struct DeduplicationCore: Sendable {
     public mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
         var reader = ByteReader(value)
         let version = try reader.byte()
-        guard version == Self.version else {
+        guard 1...Self.version ~= version else {
             throw .version(what: "deduplication entry", found: UInt64(version), newest: UInt64(Self.version))
         }
         let time = try reader.varint()
@@ -202,15 +256,20 @@ public struct DeduplicationCore: Sendable {
             restore(session, time) { $0.floor = floor }
             return
         }
-        let outcome: Outcome
+        let outcome: Outcome?
         switch try reader.byte() {
         case 0: outcome = .reply(try reader.blob())
         case 1: outcome = .message(try reader.varint())
         case 2: outcome = .destroyed
+        case 3 where version > 1: outcome = nil
         case let tag: throw .unknown(what: "deduplication outcome", value: UInt64(tag))
         }
+        let fingerprint = version > 1 ? try RequestFingerprint(from: &reader) : nil
         try reader.finish()
-        take(try RequestIdentityID.decode(id), outcome, time)
+        guard fingerprint == nil || id.first == 2 else {
+            throw .invalid("only an idempotency key has a fingerprint")
+        }
+        take(try RequestIdentityID.decode(id), Entry(outcome: outcome, time: time, fingerprint: fingerprint))
     }
 
     private mutating func restore(_ id: SessionID, _ time: UInt64, _ change: (inout Session) -> Void) {
@@ -220,11 +279,11 @@ public struct DeduplicationCore: Sendable {
         sessions[id] = session
     }
 
-    private static func encode(_ outcome: Outcome, _ time: UInt64) -> [UInt8] {
-        var writer = ByteWriter(capacity: 32)
-        writer.byte(version)
-        writer.varint(time)
-        switch outcome {
+    private static func encode(_ entry: Entry) -> [UInt8] {
+        var writer = ByteWriter(capacity: 48)
+        writer.byte(entry.fingerprint == nil ? 1 : version)
+        writer.varint(entry.time)
+        switch entry.outcome {
         case .reply(let bytes):
             writer.byte(0)
             writer.blob(bytes)
@@ -233,7 +292,10 @@ public struct DeduplicationCore: Sendable {
             writer.varint(number)
         case .destroyed:
             writer.byte(2)
+        case nil:
+            writer.byte(3)
         }
+        entry.fingerprint?.write(to: &writer)
         return writer.bytes
     }
 
@@ -247,7 +309,7 @@ public struct DeduplicationCore: Sendable {
 
     private static func encodeFloor(_ floor: UInt64, _ time: UInt64) -> [UInt8] {
         var writer = ByteWriter(capacity: 16)
-        writer.byte(version)
+        writer.byte(1)
         writer.varint(time)
         writer.varint(floor)
         return writer.bytes
@@ -260,6 +322,27 @@ public enum RequestIdentityID: Hashable, Sendable {
     case key(String)
     /// A message by its deduplication key, sent or waited for.
     case message(queue: String, key: String, isAwaited: Bool)
+
+    /// Compares keys as bytes, as storage does. `String` would equate different Unicode normalizations.
+    public static func == (left: Self, right: Self) -> Bool {
+        switch (left, right) {
+        case (.session(let id, let sequence), .session(let otherID, let otherSequence)):
+            id == otherID && sequence == otherSequence
+        case (.key(let key), .key(let other)): key.utf8.elementsEqual(other.utf8)
+        case (.message, .message): left.encoded == right.encoded
+        default: false
+        }
+    }
+
+    public func hash(into hasher: inout Hasher) {
+        switch self {
+        case .session(let id, let sequence):
+            hasher.combine(id)
+            hasher.combine(sequence)
+        case .key(var key), .message(_, var key, _):
+            key.withUTF8 { hasher.combine(bytes: UnsafeRawBufferPointer($0)) }
+        }
+    }
 
     /// The identifier in storage. A session's requests lie together, in the order of their sequences.
     public var encoded: [UInt8] {

@@ -160,7 +160,9 @@ public struct MailboxCore: Sendable {
                 if next.map({ first.isBefore($0) }) ?? true { next = first }
             }
             guard let next, let message = queues[next.queue]?.ready.popFirst() else { break }
-            bytes += message.body.count
+            // The history entry stores more than the body. The constant also keeps the number of messages
+            // below the limit of the entry's decoder.
+            bytes += 48 + message.queue.utf8.count + message.body.count + (message.requester?.count ?? 0)
             taken.append(message)
         }
         return taken

@@ -18,13 +18,17 @@ public struct ScheduleBook: Sendable {
         case delete(id: [UInt8])
     }
 
-    public private(set) var schedules: [String: Schedule] = [:]
+    /// By their identifiers in storage, so that names are compared as bytes.
+    public private(set) var schedules: [[UInt8]: Schedule] = [:]
     /// In the order of their numbers.
     public private(set) var firings: [Firing] = []
     /// Those of the firings whose action runs in this life of the actor, or whose record is not made yet.
     private var underWay: Set<UInt64> = []
 
     public init() {}
+
+    /// The schedule with that name.
+    public subscript(name: String) -> Schedule? { schedules[Self.id(name)] }
 
     public var isEmpty: Bool { schedules.isEmpty && firings.isEmpty }
 
@@ -36,10 +40,11 @@ public struct ScheduleBook: Sendable {
     }
 
     /// Whether `set` would take it.
-    /// - Parameter others: names that the same turn adds before it.
-    public func check(_ schedule: Schedule, besides others: Set<String>) throws(Refusal) {
-        let names = others.subtracting(schedules.keys).subtracting([schedule.name])
-        guard schedules[schedule.name] != nil || schedules.count + names.count < Self.schedulesMax else {
+    /// - Parameter others: the UTF-8 of the names that the same turn adds before it.
+    public func check(_ schedule: Schedule, besides others: Set<[UInt8]>) throws(Refusal) {
+        let names = others.filter { schedules[[0] + $0] == nil && !$0.elementsEqual(schedule.name.utf8) }
+        guard schedules[Self.id(schedule.name)] != nil || schedules.count + names.count < Self.schedulesMax
+        else {
             throw .tooMany
         }
     }
@@ -47,31 +52,31 @@ public struct ScheduleBook: Sendable {
     /// Adds a schedule, in place of one of the same name. One that is there already goes on as it is, so that
     /// a program may say what it wants at each start.
     public mutating func set(_ schedule: Schedule) -> [Change] {
-        if let known = schedules[schedule.name], known.isSame(as: schedule) { return [] }
-        schedules[schedule.name] = schedule
+        if let known = schedules[Self.id(schedule.name)], known.isSame(as: schedule) { return [] }
+        schedules[Self.id(schedule.name)] = schedule
         return [.put(id: Self.id(schedule.name), schedule.encoded())]
     }
 
     /// - Returns: empty if there is none of that name.
     public mutating func cancel(_ name: String) -> [Change] {
-        schedules.removeValue(forKey: name) == nil ? [] : [.delete(id: Self.id(name))]
+        schedules.removeValue(forKey: Self.id(name)) == nil ? [] : [.delete(id: Self.id(name))]
     }
 
     /// Keeps the times that `onWake` would otherwise skip by declaring existing schedules again.
     ///
     /// A schedule with an unchanged rule keeps its next time. A replaced schedule that was due still fires.
     /// - Parameter earlier: the schedules before `onWake`.
-    public mutating func keepTimes(of earlier: [String: Schedule], at now: Timestamp) -> [Change] {
+    public mutating func keepTimes(of earlier: [[UInt8]: Schedule], at now: Timestamp) -> [Change] {
         var changes: [Change] = []
-        for old in earlier.values.sorted(by: { ($0.next, $0.name) < ($1.next, $1.name) }) {
-            guard var declared = schedules[old.name], declared != old else { continue }
+        for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
+            guard var declared = schedules[Self.id(old.name)], declared != old else { continue }
             if declared.action == old.action, declared.hasSameRule(as: old) {
                 (declared.rule, declared.next) = (old.rule, old.next)
             } else if old.next <= now {
-                schedules[old.name] = old
+                schedules[Self.id(old.name)] = old
                 changes += queueDueFirings(of: old.name, at: now)
             }
-            schedules[old.name] = declared
+            schedules[Self.id(old.name)] = declared
             changes.append(.put(id: Self.id(old.name), declared.encoded()))
         }
         return changes
@@ -81,7 +86,7 @@ public struct ScheduleBook: Sendable {
     private mutating func queueDueFirings(of name: String, at now: Timestamp) -> [Change] {
         var changes: [Change] = []
         for _ in 0..<Self.firingsMax {
-            guard let schedule = schedules[name], schedule.next <= now else { break }
+            guard let schedule = schedules[Self.id(name)], schedule.next <= now else { break }
             switch begin(schedule, at: now) {
             case .pass(let passed): changes += passed
             case .fire(let firing, let advanced):
@@ -113,7 +118,7 @@ public struct ScheduleBook: Sendable {
     }
 
     private func isRunning(_ schedule: String) -> Bool {
-        firings.contains { $0.outcome == .running && $0.schedule == schedule }
+        firings.contains { $0.outcome == .running && $0.schedule.utf8.elementsEqual(schedule.utf8) }
     }
 
     /// What is due at a time.
@@ -127,7 +132,7 @@ public struct ScheduleBook: Sendable {
     /// The first thing that is due; nil: nothing.
     public mutating func next(at now: Timestamp) -> Due? {
         let due = schedules.values.filter { $0.next <= now && !isHeldUp($0) }
-            .min { ($0.next, $0.name) < ($1.next, $1.name) }
+            .min { $0.isDue(before: $1) }
         if let open = firings.first(where: { $0.outcome == .running && !underWay.contains($0.number) }),
             open.due <= due?.next ?? now
         {
@@ -161,8 +166,8 @@ public struct ScheduleBook: Sendable {
 
     private mutating func advance(_ schedule: Schedule, to next: Timestamp?) -> [Change] {
         guard let next else { return cancel(schedule.name) }
-        schedules[schedule.name]?.next = next
-        return schedules[schedule.name].map { [.put(id: Self.id($0.name), $0.encoded())] } ?? []
+        schedules[Self.id(schedule.name)]?.next = next
+        return schedules[Self.id(schedule.name)].map { [.put(id: Self.id($0.name), $0.encoded())] } ?? []
     }
 
     /// Notes a firing that goes on longer than a turn, so that another life of the actor takes it up.
@@ -200,7 +205,7 @@ public struct ScheduleBook: Sendable {
     public mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
         if id.first == 0 {
             let schedule = try Schedule.decode(value)
-            schedules[schedule.name] = schedule
+            schedules[Self.id(schedule.name)] = schedule
         } else {
             firings.append(try Firing.decode(value))
         }
@@ -210,5 +215,12 @@ public struct ScheduleBook: Sendable {
 
     private static func id(_ number: UInt64) -> [UInt8] {
         [1] + withUnsafeBytes(of: number.bigEndian) { Array($0) }
+    }
+}
+
+extension Schedule {
+    /// Orders schedules by their next time, then by name.
+    fileprivate func isDue(before other: Schedule) -> Bool {
+        next == other.next ? name.utf8.lexicographicallyPrecedes(other.name.utf8) : next < other.next
     }
 }

@@ -5,6 +5,15 @@ public enum PathComponent: Hashable, Sendable, CustomStringConvertible {
     case name(String)
     case iteration(UInt64)
 
+    /// Compares names as bytes, as storage and idempotency keys do.
+    public static func == (left: Self, right: Self) -> Bool {
+        switch (left, right) {
+        case (.name(let name), .name(let other)): name == other && name.utf8.elementsEqual(other.utf8)
+        case (.iteration(let number), .iteration(let other)): number == other
+        default: false
+        }
+    }
+
     public var description: String {
         switch self {
         case .name(let name): name

@@ -12,6 +12,14 @@ public struct Caller: Hashable, Sendable {
     /// Whether it has shown a token of somebody who looks after the node.
     public var isOperator: Bool { name != nil && !scopes.isDisjoint(with: [.operate, .cluster]) }
 
+    /// Identifies the caller across token renewals: by the token's name or, if it has none, its permissions.
+    package var identity: String {
+        guard let grant else { return name.map { "operator \($0)" } ?? "anonymous" }
+        guard grant.name.isEmpty else { return "token \(grant.name)" }
+        let (kinds, keys) = (grant.kinds.sorted(), grant.keys.map(\.description).sorted())
+        return (["unnamed \(grant.scopes.rawValue)"] + kinds + [""] + keys).joined(separator: "\0")
+    }
+
     /// Somebody without a token.
     public init(scopes: AccessScopes) {
         self.scopes = scopes.implied

@@ -140,6 +140,12 @@ final class HTTPExchange {
             guard 1...255 ~= idempotencyKey.utf8.count else {
                 throw .validation("the idempotency key must be 1 to 255 bytes long", field: "Idempotency-Key")
             }
+            // NIO replaces invalid UTF-8 in a header with U+FFFD, which would make different keys equal.
+            guard !idempotencyKey.unicodeScalars.contains("\u{FFFD}") else {
+                throw .validation(
+                    "the idempotency key is not valid UTF-8; use ASCII characters, for example a UUID",
+                    field: "Idempotency-Key")
+            }
             return .key(idempotencyKey)
         }
     }

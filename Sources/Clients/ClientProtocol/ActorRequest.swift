@@ -61,6 +61,8 @@ public struct ActorRequest: Sendable {
     /// The client keeps the map and takes the node for the actor's owner in this epoch of its partition: if
     /// the node knows a newer one with another owner, it says so instead of passing the request on (A60).
     public var assumedEpoch: Epoch?
+    /// The authenticated sender, to whom an idempotency key is bound; nil if the sender is not known.
+    public var caller: String?
 
     public init(
         target: ActorAddress, operation: Operation, identity: RequestIdentity? = nil,

@@ -158,8 +158,11 @@ public final class ClusterService: ActorService {
     /// On the loop.
     private func forward(_ attempt: CallAttempt, _ request: ActorRequest, to node: NodeID, _ stripe: Int) {
         guard !isStopped.load(ordering: .relaxed) else { return ended(attempt, .notSent, stripe) }
+        let version = maps.formatVersion
         let id = exchange.assumeIsolated { exchange in
-            exchange.call(.request(request), at: node) { [self] in ended(attempt, $0, stripe) }
+            exchange.call(.request(request.readable(at: version)), at: node) { [self] outcome in
+                ended(attempt, outcome.explained(for: request, at: version), stripe)
+            }
         }
         if let id { decide(stripe) { $0.started(attempt, as: .peer(id), &$1) } }
     }

@@ -1,5 +1,6 @@
 import ByteCoding
 import ClientProtocol
+import ControlCore
 import Identifiers
 
 /// Requests, replies and errors on the wire between nodes. Payloads are JSON that an edge has checked.
@@ -16,8 +17,9 @@ extension ByteWriter {
             varint(sequence)
             varint(acknowledged)
         case .key(let key):
-            byte(2)
+            byte(request.caller == nil ? 2 : 3)
             string(key)
+            if let caller = request.caller { string(caller) }
         }
         operation(request.operation)
     }
@@ -97,11 +99,32 @@ extension ByteWriter {
     }
 }
 
+extension ActorRequest {
+    /// The request without the parts that nodes of that format version cannot decode.
+    func readable(at version: FormatVersion) -> ActorRequest {
+        var request = self
+        if version < .v3 { request.caller = nil }
+        return request
+    }
+}
+
+extension CallOutcome {
+    /// A version 1 owner takes newer operations for calls of unknown actions. They succeed after the upgrade.
+    func explained(for request: ActorRequest, at version: FormatVersion) -> CallOutcome {
+        guard version < .v2, case .answered(.failure(let error)) = self,
+            (error.group, error.code) == ("actor", "action_not_found")
+        else { return self }
+        if case .action = request.operation { return self }
+        return .answered(.failure(.upgradePending("this operation", needs: .v2)))
+    }
+}
+
 extension ByteReader {
     mutating func request() throws(WireError) -> ActorRequest {
         let target = try address()
         let timeLeft = try optional { reader throws(WireError) in try reader.varint() }
         let identity: RequestIdentity?
+        var caller: String?
         switch try byte() {
         case 0: identity = nil
         case 1:
@@ -110,10 +133,13 @@ extension ByteReader {
             identity = .session(
                 session, sequence: sequence, acknowledged: try varint().countable("a request's number"))
         case 2: identity = .key(try string())
+        case 3: (identity, caller) = (.key(try string()), try string())
         case let kind: throw .unknown(what: "request identity", value: UInt64(kind))
         }
-        return ActorRequest(
+        var request = ActorRequest(
             target: target, operation: try operation(), identity: identity, timeLeftMillis: timeLeft)
+        request.caller = caller
+        return request
     }
 
     private mutating func operation() throws(WireError) -> ActorRequest.Operation {

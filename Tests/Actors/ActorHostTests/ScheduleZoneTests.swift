@@ -117,7 +117,7 @@ struct ScheduleZoneTests {
         let shard = earlier.shards[0]
         await shard.executor.run {
             for actor in shard.live.values {
-                guard var schedule = actor.schedules.schedules["ring"] else { continue }
+                guard var schedule = actor.schedules["ring"] else { continue }
                 schedule.rule = rule
                 actor.record(actor.schedules.set(schedule).map(TurnOperation.init)) {}
             }

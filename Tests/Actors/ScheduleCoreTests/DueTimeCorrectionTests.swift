@@ -51,7 +51,7 @@ struct DueTimeCorrectionTests {
             return
         }
         _ = book.end(firing, .completed(output: nil), at: firing.due)
-        var schedule = try #require(book.schedules["s"])
+        var schedule = try #require(book["s"])
         schedule.next = try time("15T09:00")
         _ = book.cancel("s")
         _ = book.set(schedule)

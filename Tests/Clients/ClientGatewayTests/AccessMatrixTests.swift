@@ -177,6 +177,25 @@ struct AccessMatrixTests {
         }
     }
 
+    @Test func aRenewedTokenIsTheSameCallerAndAnotherTokenIsNot() async throws {
+        try await Self.with { running, make in
+            let http = try await running.connect()
+            func caller(_ grant: String) async throws -> String? {
+                let headers = [Self.bearer(try await make(grant)), "Idempotency-Key: k"]
+                _ = try await http.ask("PUT", "/actors/counter/a", headers: headers)
+                return running.service.requests.last?.caller
+            }
+            let (shop, unnamed) = (#"{"may":"call","name":"shop"}"#, #"{"may":"call","keys":["a"]}"#)
+            let first = [try await caller(shop), try await caller(unnamed)]
+            _ = try await http.ask("DELETE", "/access/shop", headers: [Self.bearer(Self.operatorToken)])
+            #expect([try await caller(shop), try await caller(unnamed)] == first)
+            let others = [
+                try await caller(#"{"may":"call","name":"bank"}"#), try await caller(#"{"may":"call"}"#),
+            ]
+            #expect(Set((first + others).compactMap { $0 }).count == 4)
+        }
+    }
+
     @Test("Probes need no token to ask whether a node is a member, and hear no more")
     func probes() async throws {
         try await Self.with { running, make in

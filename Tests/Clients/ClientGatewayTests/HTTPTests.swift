@@ -135,6 +135,8 @@ import Testing
                 #expect(answer.body == #"{"output":1}"#)
             }
             #expect(running.service.executions == 1)
+            let garbled = try await http.ask("POST", path, "1", headers: ["Idempotency-Key: caf\u{FFFD}"])
+            #expect(garbled.status == 400 && garbled.body.contains("UTF-8"))
             let long = String(repeating: "k", count: 256)
             #expect(
                 try await http.ask("POST", path, "1", headers: ["Idempotency-Key: \(long)"]).status == 400)

@@ -29,6 +29,16 @@ struct PeerCodingTests {
         }
     }
 
+    @Test func theCallerIsSentFromFormatVersion3() throws {
+        var request = ActorRequest(target: try Self.address("a"), operation: .destroy, identity: .key("k"))
+        request.caller = "c"
+        let bytes = PeerCall(id: 1, body: .request(request.readable(at: .v3))).encoded()
+        #expect(bytes.suffix(6) == [3, 1, 107, 1, 99, 8])
+        #expect(try PeerCall.decode(bytes).encoded() == bytes)
+        let older = PeerCall(id: 1, body: .request(request.readable(at: .v2))).encoded()
+        #expect(older.suffix(4) == [2, 1, 107, 8])
+    }
+
     private static func calls() throws -> [PeerCall] {
         var calls = try requests().enumerated().map { number, request in
             PeerCall(id: UInt64(number), body: .request(request))

@@ -19,7 +19,7 @@ extension LiveActor {
     /// Fails if one of the schedules that a turn sets cannot be had.
     func check(_ changes: [ScheduleChange]) throws(ActorError) {
         guard !changes.isEmpty else { return }
-        var names: Set<String> = []
+        var names: Set<[UInt8]> = []
         for case .set(let schedule) in changes {
             guard schedule.input.count <= Self.scheduleBytesMax else {
                 throw .tooLarge("the input of a scheduled action", limit: Self.scheduleBytesMax)
@@ -30,7 +30,7 @@ extension LiveActor {
                     group: "schedule", metadata: ["limit": String(ScheduleBook.schedulesMax)])
             }
             try ScheduleReview.admit(schedule, to: self)
-            names.insert(schedule.name)
+            names.insert(Array(schedule.name.utf8))
         }
     }
 

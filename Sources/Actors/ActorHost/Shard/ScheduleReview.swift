@@ -106,7 +106,7 @@ final class ScheduleReview: @unchecked Sendable {
 
     /// Checks the rule of a schedule that a turn sets. A rule that the actor already stores is always accepted.
     static func admit(_ schedule: Schedule, to actor: LiveActor) throws(ActorError) {
-        let (rule, stored) = (schedule.rule, actor.schedules.schedules[schedule.name]?.rule)
+        let (rule, stored) = (schedule.rule, actor.schedules[schedule.name]?.rule)
         guard let zone = rule.timeZone, rule != stored else { return }
         do { if zone != stored?.timeZone { try rule.rejectAbbreviation() } } catch {
             throw ActorError("invalid", error.description, group: "schedule")

@@ -135,6 +135,18 @@ public struct OutboxCore: Sendable {
         return (number, .ofPartition(.put(.outbox, id: Self.id(stream, number), message.encoded())))
     }
 
+    /// Removes the messages that were posted for the record at that position, because it is not written.
+    public mutating func withdraw(at position: LogPosition) {
+        for stream in busy {
+            guard var state = streams.removeValue(forKey: stream) else { continue }
+            while state.entries.last?.position == position {
+                state.bytes -= state.entries.removeLast().message.byteCount
+            }
+            if state.entries.isEmpty { busy.remove(stream) }
+            streams[stream] = state
+        }
+    }
+
     /// The batches to carry now: of each stream that has nothing on its way, what is committed.
     public mutating func ship(
         from source: PartitionID, committed: LogPosition, now: UInt64

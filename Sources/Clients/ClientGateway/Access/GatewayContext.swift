@@ -30,6 +30,8 @@ final class GatewayContext: Sendable {
         verdict: KindVerdict,
         reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) throws(ActorError) -> RequestToken {
+        var request = request
+        if case .key = request.identity { request.caller = try access.caller(pass).identity }
         let scope = request.operation.scope
         guard scope == .operate, let trail = configuration.audit else {
             let caller = try access.admit(pass, for: scope, at: request.target, verdict: verdict)

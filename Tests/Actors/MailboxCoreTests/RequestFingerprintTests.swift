@@ -1,0 +1,51 @@
+import ByteCoding
+import MailboxCore
+import Testing
+
+@Suite struct RequestFingerprintTests {
+    private func fingerprint(_ json: String, _ names: [String] = ["action", "add"]) -> RequestFingerprint {
+        RequestFingerprint(names: names, json: Array(json.utf8), caller: "token shop")
+    }
+
+    @Test func whitespaceAndMemberOrderAreIgnored() {
+        #expect(
+            fingerprint(#"{"a":1,"b":{"c":[1,2],"d":"x, \"}"}}"#)
+                == fingerprint("{ \"b\": {\"d\": \"x, \\\"}\", \"c\": [1, 2 ]},\n \"a\" : 1 }"))
+    }
+
+    @Test func differentRequestsDiffer() {
+        let bodies = [
+            "null", "1", "12", "\"1\"", "[]", "{}", "[[]]", "[1,2]", "[2,1]", "[12]", "[[1],2]", "[1,[2]]",
+            #"{"a":1,"b":2}"#, #"{"a":2,"b":1}"#, #"{"a":"b"}"#, #"{"b":"a"}"#, #"["a","b"]"#, #""a b""#,
+            #""ab""#, #"{"a":{"b":1},"c":{}}"#, #"{"a":{},"c":{"b":1}}"#, "\"caf\u{E9}\"", "\"cafe\u{301}\"",
+            "]", "\"\\",
+        ]
+        let names = [["a", "bc"], ["ab", "c"], ["bc", "a"]]
+        let all = bodies.map { fingerprint($0) } + names.map { fingerprint("null", $0) }
+        #expect(Set(all).count == all.count)
+    }
+
+    /// Stored fingerprints must match the retries that a later release receives.
+    @Test func anEntryWithAFingerprintKeepsItsBytes() throws {
+        let first = fingerprint(#"{"a":[1,"x"],"b":null}"#)
+        let hashes: [UInt8] = [99, 245, 245, 240, 23, 124, 118, 123, 1, 112, 96, 10, 1, 142, 160, 194, 163]
+        var core = DeduplicationCore()
+        #expect(core.bind(.key("k"), to: first, at: 9) == [.put(id: [2, 107], [2, 9, 3] + hashes)])
+        #expect(core.check(.key("k")) == .new)
+        #expect(core.record(.key("k"), .message(5), at: 9) == [.put(id: [2, 107], [2, 9, 1, 5] + hashes)])
+        var restored = DeduplicationCore()
+        try restored.restore(id: [2, 107], value: [2, 9, 1, 5] + hashes)
+        #expect(restored.entry(for: .key("k")) == core.entry(for: .key("k")))
+    }
+
+    @Test func aLargeSweepIsSpreadOverRecordsAndSparesKeysThatAreUsedAgain() {
+        var core = DeduplicationCore()
+        let keys = (1_000..<4_000).map { RequestIdentityID.key(String(repeating: "k", count: 200) + "\($0)") }
+        for key in keys { _ = core.record(key, .destroyed, at: 1) }
+        let later = 2 * DeduplicationCore.retentionMicros
+        var batches = [core.sweep(later), core.record(keys[2_999], .message(1), at: later)]
+        while core.isSweeping { batches.append(core.sweep(later)) }
+        #expect(batches.allSatisfy { $0.count * 200 < DeduplicationCore.sweepBytesMax })
+        #expect(keys.filter { core.check($0) != .new } == [keys[2_999]])
+    }
+}
