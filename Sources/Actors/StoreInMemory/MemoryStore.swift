@@ -26,6 +26,7 @@ package final class MemoryStore: HostStore {
         var rows: [PartitionID: [ActorID: Row]] = [:]
         /// What belongs to a partition as a whole.
         var own: [PartitionID: [ItemSpace: [[UInt8]: [UInt8]]]] = [:]
+        var namedSpaces: Set<ItemSpace> = []
     }
 
     private struct Live {
@@ -34,6 +35,7 @@ package final class MemoryStore: HostStore {
         var recordBytes = 0
         var crashAfter: Int?
         var isCrashed = false
+        var formatVersion = FormatVersion.current
         var onEvents: (@Sendable ([PartitionEvent]) -> Void)?
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
         var onCrash: [@Sendable () -> Void] = []
@@ -55,17 +57,19 @@ package final class MemoryStore: HostStore {
         live.withLock { $0.crashAfter = crashAfter }
     }
 
-    private init(copying tables: Tables, identity: StoreIdentity, crashAfter: Int?) {
-        self.identity = identity
+    private init(copying tables: Tables, of old: MemoryStore, crashAfter: Int?) {
+        identity = old.identity
+        let version = old.formatVersion
         live.withLock { live in
             live.tables = tables
+            live.formatVersion = version
             live.crashAfter = crashAfter
         }
     }
 
     /// What a new process finds that ends after so many records.
     package func reopened(crashAfter: Int?) -> MemoryStore {
-        MemoryStore(copying: live.withLock { $0.tables }, identity: identity, crashAfter: crashAfter)
+        MemoryStore(copying: live.withLock { $0.tables }, of: self, crashAfter: crashAfter)
     }
 
     /// What a new process finds.
@@ -73,7 +77,7 @@ package final class MemoryStore: HostStore {
         let (tables, left) = live.withLock { live in
             (live.tables, live.isCrashed ? nil : live.crashAfter.map { $0 - live.records })
         }
-        return MemoryStore(copying: tables, identity: identity, crashAfter: left)
+        return MemoryStore(copying: tables, of: self, crashAfter: left)
     }
 
     /// Whether the number of records to crash after was reached.
@@ -84,6 +88,9 @@ package final class MemoryStore: HostStore {
     package var recordCount: Int { live.withLock { $0.records } }
     /// What was written by this process.
     package var recordBytes: Int { live.withLock { $0.recordBytes } }
+
+    /// The item spaces of actors that any record has written to or deleted from.
+    package var namedSpaces: Set<ItemSpace> { live.withLock { $0.tables.namedSpaces } }
 
     /// Puts other bytes in place of every actor's state, as another version may have stored them.
     package func overwriteStates(with state: [UInt8]) {
@@ -116,6 +123,11 @@ package final class MemoryStore: HostStore {
     }
 
     // MARK: HostStore
+
+    package var formatVersion: FormatVersion {
+        get { live.withLock { $0.formatVersion } }
+        set { live.withLock { $0.formatVersion = newValue } }
+    }
 
     package var backlogBytes: Int { 0 }
     package func logEnd(of partition: PartitionID) -> LogEnd {
@@ -235,6 +247,7 @@ extension MemoryStore.Tables {
         guard let (record, hash) = try? JournalRecord.decode(&reader, from: sealed.bytes) else {
             broken("a record that was just written reads back")
         }
+        guard record.body.count <= JournalRecord.bodyBytesMax else { broken("records keep their size limit") }
         let end = ends[record.partition] ?? .empty
         guard record.position == end.position.next else {
             broken("positions have no gap: \(record.position) after \(end)")
@@ -267,8 +280,10 @@ extension MemoryStore.Tables {
         case .set(.input, let value): rows[partition]?[id]?.stored.input = value
         case .wake(let time): rows[partition]?[id]?.stored.wakeAt = time
         case .put(let space, let item, let value):
+            namedSpaces.insert(space)
             rows[partition]?[id]?.items[space, default: [:]][item] = value
-        case .delete, .deleteRange:
+        case .delete(let space, _), .deleteRange(let space, _, _):
+            namedSpaces.insert(space)
             if var items = rows[partition]?[id]?.items {
                 Self.delete(operation, from: &items)
                 rows[partition]?[id]?.items = items

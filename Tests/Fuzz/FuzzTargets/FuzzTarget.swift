@@ -27,7 +27,7 @@ public struct FuzzTarget: Sendable {
         .historyEntry, .runRecord, .clientFrame, .serverFrame, .replicationFrame,
         .snapshotMessage, .snapshotAnswer,
         .queuedMessage, .retainedEvents, .scheduleBook, .accessBook, .actionTurn, .deduplicationEntry,
-        .requestIdentity, .zoneFile,
+        .requestIdentity, .stagedPart, .zoneFile,
         .replyRecord,
         .actorMessage, .messageBatch, .batchResult, .messageStreams, .undeliveredMessage,
         .batchHeader, .controlEntry, .witness, .actorImage, .renewal, .identityFile, .keyCoding, .logScan,

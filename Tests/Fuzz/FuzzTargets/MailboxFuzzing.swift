@@ -34,9 +34,20 @@ extension FuzzTarget {
         guard let identity = try? RequestIdentityID.decode(id) else {
             return "an entry was restored whose identity is refused"
         }
-        guard case .known(let outcome) = core.check(identity) else { return "an entry was not remembered" }
+        guard case .known(let outcome) = core.check(identity) else {
+            return core.entry(for: identity)?.fingerprint == nil ? "an entry was not remembered" : nil
+        }
         _ = core.record(identity, outcome, acknowledged: .max, at: 1)
         return nil
+    }
+
+    /// An accepted part of a split record encodes to the same bytes, and any body has a fingerprint.
+    public static let stagedPart = FuzzTarget(
+        "StagedPart", corpus: [SplitRecord.Part(isLast: true, body: Array(#"{"a":["\""]}"#.utf8)).encoded()]
+    ) { bytes in
+        _ = RequestFingerprint(names: [], json: bytes, caller: nil)
+        guard let part = try? SplitRecord.Part.decode(bytes) else { return nil }
+        return part.encoded() == bytes ? nil : "a staged part changed when it was encoded again"
     }
 
     /// What is accepted as an event that is kept can be followed by another one.
@@ -111,6 +122,7 @@ extension FuzzTarget {
             core.record(.session(session, sequence: 1), .reply([1, 3]), at: 1_700_000_000_000_000)
             + core.record(.session(session, sequence: 99), .message(300), acknowledged: 98, at: 9)
             + core.record(.key("a key"), .reply([]), at: 9)
+            + core.bind(.key("b"), to: RequestFingerprint(names: ["add"], json: [49], caller: "ada"), at: 9)
         return changes.compactMap { change in
             if case .put(let id, let value) = change { (id, value) } else { nil }
         }

@@ -70,6 +70,8 @@ struct FuzzTests {
         "ClientProtocol/RoutingMap": "RoutingMap",
         "ClientProtocol/ServerFrame": "ServerFrame",
         "MailboxCore/DeduplicationCore": "DeduplicationEntry",
+        "MailboxCore/RequestFingerprint": "DeduplicationEntry",
+        "ActorHost/Admission/SplitRecord": "StagedPart",
         "MailboxCore/QueuedMessage": "QueuedMessage",
         "MailboxCore/RetainedEvents": "RetainedEvents",
         "MailboxCore/ActionTurn": "ActionTurn",

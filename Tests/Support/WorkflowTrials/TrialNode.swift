@@ -76,7 +76,12 @@ package final class TrialNode<R: Registry>: Sendable {
     /// Ends the process without warning and starts the next one on what was durable. May be called by an
     /// effect.
     /// - Parameter number: the life to end; nothing happens if it has ended already.
-    package func crash(life number: Int? = nil) {
+    package func crash(life number: Int? = nil) { restart(life: number, on: nil) }
+
+    /// Ends the process and starts the next one on other data.
+    package func replaceStore(by store: MemoryStore) { restart(life: nil, on: store) }
+
+    private func restart(life number: Int?, on replacement: MemoryStore?) {
         let kinds = kinds.withLock { $0 }
         let settings = settings.withLock { $0 }
         let ended = life.withLock { life -> MemoryStore? in
@@ -84,7 +89,7 @@ package final class TrialNode<R: Registry>: Sendable {
             let ended = life.store
             if ended.hasCrashedAsChosen { crashedAsChosen.store(true, ordering: .relaxed) }
             life.host.abandon()
-            let store = life.store.reopened()
+            let store = replacement ?? life.store.reopened()
             effects.nextLife()
             completed.withLock {
                 $0[life.number + 1] = Self.completedSteps(in: store, addresses.withLock { $0 })

@@ -65,9 +65,8 @@ struct DatabaseMigrator {
             done((writeFailure ?? failure).map(fail) ?? succeed())
         }
         driver.write(change) { result in
-            switch result {
-            case .success(let operations): actor.append(operations, of: actor.id, wake: actor.commit.wake)
-            case .failure(let error): writeFailure = error
+            do { try actor.append(try result.get(), of: actor.id, wake: actor.commit.wake) } catch {
+                writeFailure = error
             }
         }
     }
@@ -86,6 +85,7 @@ struct DatabaseMigrator {
             actor.shard.unreadable[actor.timerKey] = Parking(
                 cause: .byHand, reason: reason, since: actor.now.rawValue)
         }
+        actor.awaitUpgrade(after: error)
         let refusal = pending.flatMap { $0.isUpgradePending ? $0 : nil } ?? .databaseUnreadable
         actor.instance = ParkedInstance(state: actor.instance.encodedState, refusal: refusal)
         actor.refusal = refusal

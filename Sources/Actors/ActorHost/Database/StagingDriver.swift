@@ -65,7 +65,7 @@ final class StagingDriver {
         for _ in 0..<Self.recordsPerBatch {
             do {
                 guard let operations = try next() else { return then(nil) }
-                actor.append(operations, of: actor.id, wake: actor.commit.wake)
+                try actor.append(operations, of: actor.id, wake: actor.commit.wake)
             } catch { return then(error) }
         }
         actor.whenCommitted { [self] in

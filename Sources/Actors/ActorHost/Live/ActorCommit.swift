@@ -1,4 +1,5 @@
 import ByteCoding
+import ClientProtocol
 import Identifiers
 import PartitionStore
 import WorkflowCore
@@ -15,6 +16,15 @@ struct ActorCommit {
     /// When a restart is to wake the actor, as storage has it.
     private(set) var wake: WakeTime
     private var state: StoredState
+    /// The size of `operations`.
+    private(set) var byteCount = 0
+    /// The version 2 formats that the actor already stores; only known while the cluster is at version 1.
+    var storedFeature: RecordAdmission.Feature?
+    /// A record was rejected, so memory is ahead of storage and this activation writes nothing more.
+    var isDiscarded = false
+
+    /// Above this size, pending operations get a record of their own instead of waiting for the next one.
+    static let pendingBytesMax = 512 << 10
 
     /// The record that makes the actor.
     init(creating run: RunRecord) {
@@ -27,8 +37,12 @@ struct ActorCommit {
 
     var isEmpty: Bool { operations.isEmpty }
 
-    mutating func add(_ operation: TurnOperation) { operations.append(operation) }
-    mutating func add(_ more: [TurnOperation]) { operations += more }
+    mutating func add(_ operation: TurnOperation) {
+        operations.append(operation)
+        byteCount += operation.byteCount
+    }
+
+    mutating func add(_ more: [TurnOperation]) { for operation in more { add(operation) } }
 
     /// Adds an operation in place of an earlier one of the same item.
     mutating func replace(_ operation: TurnOperation) {
@@ -37,11 +51,12 @@ struct ActorCommit {
                 if case .put(space, id, _) = $0 { return true }
                 return false
             }
+            byteCount = operations.byteCount
         }
-        operations.append(operation)
+        add(operation)
     }
 
-    mutating func removeAll() { operations = [] }
+    mutating func removeAll() { (operations, byteCount) = ([], 0) }
 
     /// Makes the record; the next one is empty.
     /// - Parameters:
@@ -49,23 +64,25 @@ struct ActorCommit {
     ///   - last: what else belongs into it.
     ///   - entry: goes behind that.
     ///   - wake: when a restart must wake the actor; nil: the actor is gone.
+    /// - Throws: if `RecordAdmission` rejects the record. `run` and `wake` then still describe storage.
     mutating func seal(
         of actor: ActorID?, _ last: [TurnOperation], _ entry: HistoryEntry?, _ run: inout RunCore,
-        wake: WakeTime?, mayEditState: Bool, _ scratch: inout ByteWriter
-    ) -> TurnBody {
+        wake: WakeTime?, version: FormatVersion, _ scratch: inout ByteWriter
+    ) throws(ActorError) -> TurnBody {
+        let mayEditState = version >= .v2
         entry?.encode(to: &scratch)
         // The record of a step has its entry, and a few bytes that name the actor and the item.
         var body =
             entry == nil ? TurnBody(actor: actor) : TurnBody(actor: actor, expecting: scratch.count + 20)
         for operation in operations { append(operation, to: &body, mayEditState) }
-        operations.removeAll(keepingCapacity: true)
         for operation in last { append(operation, to: &body, mayEditState) }
         if let entry { body.appendPut(.history, number: entry.sequence, scratch.bytes) }
-        if run.isChanged {
-            body.append(.set(.run, run.record.encoded()))
-            (self.run, run.isChanged) = (run.record, false)
-        }
+        if run.isChanged { body.append(.set(.run, run.record.encoded())) }
         if let wake, wake != self.wake { body.append(.wake(at: wake.stored)) }
+        try RecordAdmission(version: version, stored: storedFeature).admit(&body)
+        operations.removeAll(keepingCapacity: true)
+        byteCount = 0
+        if run.isChanged { (self.run, run.isChanged) = (run.record, false) }
         self.wake = wake ?? .never
         return body
     }

@@ -28,7 +28,7 @@ final class ActionExecution: ActionDriver, @unchecked Sendable {
     /// It is answered; what its code does yet goes nowhere.
     var isOver = false
     private var turnsBegun: UInt64 = 0
-    private var namesUsed: Set<String> = []
+    private var namesUsed: Set<[UInt8]> = []
 
     init(_ name: String, of actor: LiveActor, for request: ShardRequest, ticket: UInt64, deadline: UInt64) {
         self.name = name
@@ -47,7 +47,7 @@ final class ActionExecution: ActionDriver, @unchecked Sendable {
         try await withUnsafeThrowingContinuation { (continuation: UnsafeContinuation<Void, any Error>) in
             actor.shard.executor.perform { [self] in
                 let call = OpenOperation(continuation, of: actor, lost: CancellationError())
-                guard actor.phase != .lost else { return call.lose() }
+                guard actor.phase != .lost, !actor.commit.isDiscarded else { return call.lose() }
                 actor.whenCommitted { call.resume(.success(())) }
             }
         }
@@ -99,7 +99,7 @@ final class ActionExecution: ActionDriver, @unchecked Sendable {
             turnsBegun += 1
             return .ordinal(turnsBegun)
         }
-        return namesUsed.insert(name).inserted ? .given(name) : nil
+        return namesUsed.insert(Array(name.utf8)).inserted ? .given(name) : nil
     }
 }
 
@@ -112,10 +112,19 @@ extension LiveActor {
             return
         }
         guard actions.count < shard.settings.waitersMax else { return request.reply(.failure(.overloaded)) }
-        do { if identity != nil { try loadActionTurns() } } catch {
+        do {
+            if identity != nil { try loadActionTurns() }
+            // As for other actions, invalid input does not use up the key.
+            if request.request.clientKey != nil { try check(request.request.operation) }
+        } catch {
             let told = publicError(error, of: "action \(name)")
             return request.reply(.failure(told))
         }
+        guard phase == .awake else { return request.reply(.failure(.moved)) }
+        // The key must be bound before the action has any effect: its turns and its calls to other services
+        // are identified by the key, even if the action fails or the node crashes.
+        let binding = bindKey(of: request.request)
+        if !binding.isEmpty { record(binding) {} }
         let ticket = run.newTicket()
         let execution = ActionExecution(
             name, of: self, for: request, ticket: ticket, deadline: (now + options.actionTimeout).rawValue)
@@ -144,7 +153,7 @@ extension LiveActor {
             close(execution)
             var operations: [TurnOperation] = []
             if let first = execution.requests.first {
-                operations = remember(first.request.identity, .reply(ReplyRecord.encode(reply)))
+                operations = remember(first.request, .reply(ReplyRecord.encode(reply)))
             }
             operations += forgetTurns(of: execution)
             record(operations) { for request in execution.requests { request.reply(.success(reply)) } }
@@ -240,7 +249,7 @@ extension LiveActor {
         for item in try shard.store.items(of: id, in: partition, space: .actionTurn) {
             let turn = try ActionTurn.decode(item.body)
             if turn.time &+ DeduplicationCore.retentionMicros < time {
-                commit.add(.delete(.actionTurn, id: item.id))
+                recordInBatches([.delete(.actionTurn, id: item.id)])
             } else {
                 turns[item.id] = turn.value
             }

@@ -57,7 +57,7 @@ extension LiveActor {
     }
 
     private func record(_ turn: RecordableTurn, replying reply: ActorReply, to request: ShardRequest) {
-        let memory = remember(request.request.identity, .reply(ReplyRecord.encode(reply)))
+        let memory = remember(request.request, .reply(ReplyRecord.encode(reply)))
         record(turn, also: memory) { request.reply(.success(reply)) }
     }
 

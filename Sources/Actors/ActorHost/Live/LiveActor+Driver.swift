@@ -27,7 +27,10 @@ extension LiveActor: RunDriver {
             shard.executor.perform {
                 if self.leavesBehind() { return }
                 let call = OpenOperation(continuation, of: self)
-                self.whenFree { start { call.resume($0) } }
+                self.whenFree {
+                    start { call.resume($0) }
+                    self.recordPendingIfUnsafe()
+                }
             }
         }
     }

@@ -88,10 +88,13 @@ extension LiveActor {
 
     /// What may be kept of an error. What it says of itself is users' code.
     func failureRecord(of error: any Error) -> FailureRecord {
-        if error is StepFailure || error is ActorError || error is CancellationError {
-            return FailureRecord(describing: error)
-        }
-        return enter(.value) { FailureRecord(describing: error) }
+        let isBuiltIn = error is StepFailure || error is ActorError || error is CancellationError
+        var failure =
+            isBuiltIn
+            ? FailureRecord(describing: error) : enter(.value) { FailureRecord(describing: error) }
+        // Format version 1 stores only the type and the message of an error.
+        if !admission.allows(.runs) { failure.value = nil }
+        return failure
     }
 }
 
@@ -130,11 +133,11 @@ extension LiveActor: Guest {
     private func answer(_ caller: TurnCaller, _ error: ActorError, isAction: Bool) {
         switch caller {
         case .request(let request):
-            guard isAction, let identity = request.request.identity else {
+            guard isAction, request.request.identity != nil else {
                 return request.reply(.failure(error))
             }
             // A copy of the request that comes later must not do what its sender knows as not done (A13).
-            record(remember(identity, .reply(ReplyRecord.encode(.failure(error))))) {
+            record(remember(request.request, .reply(ReplyRecord.encode(.failure(error))))) {
                 request.reply(.failure(error))
             }
         case .message(let message, let place, let done):
@@ -172,7 +175,7 @@ extension LiveActor: Guest {
                 "\(address) is no longer in memory; this failure does not count toward its quarantine")
             return true
         }
-        let mustPark = run.strike(reason, at: now) && shard.settings.rules.contains(.parksCulprits)
+        let mustPark = countStrike(reason) && shard.settings.rules.contains(.parksCulprits)
         guard isLast || mustPark else {
             // One that is on its way out has the same code in its next life.
             record([]) {}
@@ -180,6 +183,13 @@ extension LiveActor: Guest {
         }
         park(.quarantined, reason)
         return true
+    }
+
+    /// - Returns: whether the actor has reached the limit of strikes.
+    private func countStrike(_ reason: String) -> Bool {
+        guard !admission.allows(.runs) else { return run.strike(reason, at: now) }
+        shard.upgradeWaitlist.add(timerKey, address, until: .v2) { $0.strikes += 1 }
+        return shard.upgradeWaitlist.actors[timerKey]?.strikes ?? 0 >= RunCore.strikesMax
     }
 
     /// Leaves memory without any of its code being entered, and comes back at once from its last record.

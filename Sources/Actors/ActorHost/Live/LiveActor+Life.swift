@@ -12,19 +12,19 @@ import WorkflowCore
 extension LiveActor {
     /// The record that creates the actor: its state after `onCreate`, its input, its run.
     /// - Parameter tombstone: what is left of the last actor of this key.
-    func create(by identity: RequestIdentity?, replacing tombstone: Tombstone?) throws {
+    func create(by request: ActorRequest?, replacing tombstone: Tombstone?) throws {
         let time = now
         if case .request(let request) = shard.caller, let parent = request.parent {
             run.link(to: parent, isNew: true)
         }
         digestInput()
         instance = enter(.state) { kind.makeInstance(key: address.key, database: database) }
-        let inputBytes = input?.count ?? 0
+        let inputBytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
         var (_, turn) = try performTurn(.hook("onCreate"), others: inputBytes) {
             if !kind.migrations.isEmpty { try DatabaseMigrator(actor: self).migrateNewActor() }
             return ((), try instance.create(input: input, now: time))
         }
-        let made = turn.operations.byteCount + inputBytes
+        let made = turn.operations.byteCount + turn.posts.reduce(inputBytes) { $0 + message($1).byteCount }
         let (_, waking) = try performTurn(.hook("onWake"), others: made) {
             ((), try instance.wake(now: time))
         }
@@ -34,16 +34,21 @@ extension LiveActor {
         guard !turn.destroys, !waking.destroys else {
             throw ActorError("destroyed", "actor \(address) destroyed itself during creation", group: "actor")
         }
-        var operations = creation(replacing: tombstone, at: time)
+        let (beginning, remainder) = creation(replacing: tombstone, at: time)
+        var operations = beginning
         if let input { operations.append(.set(.input, input)) }
         operations += turn.operations + sending(posts)
-        if let identity {
+        if let request {
             // A client that lost the reply asks again, and is no second creator (A13).
-            operations += remember(identity.identityInActor, .reply(ReplyRecord.creation))
+            operations += remember(request, .reply(ReplyRecord.creation))
         }
-        append(operations, of: tombstone?.id, wake: .interrupted)
+        do { try append(operations, of: tombstone?.id, wake: .interrupted) } catch {
+            withdraw()
+            throw error
+        }
         id = ActorID(rawValue: lastPosition.rawValue)
         pages.name(id)
+        recordInBatches(remainder)
         if !turn.broadcasts.isEmpty {
             whenCommitted { [self] in shard.publish(turn.broadcasts, of: address) }
         }
@@ -55,16 +60,23 @@ extension LiveActor {
     }
 
     /// What a record that creates the actor begins with.
-    func creation(replacing tombstone: Tombstone?, at time: Timestamp) -> [TurnOperation] {
-        var operations: [TurnOperation] = tombstone == nil ? [] : [.destroy]
-        operations.append(.create(address, time: time.rawValue))
-        if let tombstone {
-            let inherited = tombstone.memory.inheritance(
-                bytesMax: Tombstone.inheritedBytesMax, Tombstone.surviving)
-            deduplication = inherited.core
-            operations += inherited.changes.map(TurnOperation.init)
+    /// - Returns: also the inherited entries that do not fit, for the following records.
+    func creation(
+        replacing tombstone: Tombstone?, at time: Timestamp
+    ) -> (operations: [TurnOperation], remainder: [TurnOperation]) {
+        let creation = TurnOperation.create(address, time: time.rawValue)
+        guard let tombstone else { return ([creation], []) }
+        let inherited = tombstone.memory.inheritance(
+            bytesMax: Tombstone.inheritedBytesMax, Tombstone.surviving)
+        deduplication = inherited.core
+        // Only the number of client sessions has no limit. Their entries come last.
+        let changes = inherited.changes.map(TurnOperation.init)
+        var bytes = 0
+        let fitting = changes.prefix {
+            bytes += $0.byteCount
+            return bytes <= 2 * Tombstone.inheritedBytesMax
         }
-        return operations
+        return ([.destroy, creation] + fitting, Array(changes[fitting.endIndex...]))
     }
 
     /// After it came from storage: `onWake`, then the run.
@@ -87,6 +99,11 @@ extension LiveActor {
             record([]) { [self] in whenFree { if self.code.task == nil { self.startRun() } } }
         }
         ScheduleReview.correct(self)
+        performWakeHook()
+        if run.record.status.hasEnded || run.isClosed { arm() } else if !crashed { startRun() }
+    }
+
+    func performWakeHook() {
         do {
             let earlier = schedules.schedules
             var (_, turn) = try performTurn(.hook("onWake")) { ((), try instance.wake(now: now)) }
@@ -96,8 +113,8 @@ extension LiveActor {
             if !turn.isEmpty { record(turn) {} }
         } catch {
             shard.logger.error("onWake of \(address) failed: \(error)")
+            awaitUpgrade(after: error) { $0.repeatsWakeHook = true }
         }
-        if run.record.status.hasEnded || run.isClosed { arm() } else if !crashed { startRun() }
     }
 
     // MARK: Hibernation

@@ -56,7 +56,9 @@ extension LiveActor {
             self.prune(loop, current: iteration + 1)
             let next = self.run.history.enter(iteration: iteration + 1, of: loop)
             // Progress rides with the next record; a loop without operations must not grow or spin unseen.
-            if self.commit.operations.count < 64 { return resume(.success(next)) }
+            if self.commit.operations.count < 64, self.commit.byteCount <= ActorCommit.pendingBytesMax {
+                return resume(.success(next))
+            }
             self.record([]) { resume(.success(next)) }
         }
     }

@@ -38,7 +38,7 @@ extension LiveActor {
         posts.map { shard.post(message($0), from: log).operation }
     }
 
-    private func message(_ post: OutgoingPost) -> ActorMessage {
+    func message(_ post: OutgoingPost) -> ActorMessage {
         let delivery = MessageDelivery(
             delayMicros: UInt64(clamping: post.delay.wholeMicroseconds), priority: post.options.priority,
             deduplicationKey: post.options.deduplicationKey)

@@ -3,6 +3,7 @@ import ByteCoding
 import ClientProtocol
 import Identifiers
 import MailboxCore
+import TimeAndChance
 import WorkflowCore
 
 /// Callers who wait for the completion of a message while the partition is handed over.
@@ -14,10 +15,11 @@ extension LiveActor {
         let open = run.history.uncompletedMessages
         var moved: [(request: ShardRequest, error: ActorError)] = []
         var operations: [TurnOperation] = []
-        waiters.removeAll { waiter in
+        let waiting = exchange(&waiters, with: [])
+        let staying = waiting.filter { waiter in
             guard waiter.request.request.identityInActor == nil else {
                 moved.append((waiter.request, .moved))
-                return true
+                return false
             }
             let key = "moved " + SessionID.random(using: &shard.chance).description
             let identity = RequestIdentityID.key(key)
@@ -29,12 +31,16 @@ extension LiveActor {
                 operations.append(TurnOperation(entry))
             } else {
                 // It is completed, and its caller is told with the commit.
-                return false
+                return true
             }
             operations += remember(identity, .message(waiter.message))
+            if operations.byteCount > ActorCommit.pendingBytesMax {
+                record(exchange(&operations, with: [])) {}
+            }
             moved.append((waiter.request, .moved(as: key)))
-            return true
+            return false
         }
+        waiters += staying
         record(operations) { for (request, error) in moved { request.reply(.failure(error)) } }
     }
 }

@@ -17,7 +17,10 @@ extension LiveActor {
     var isParked: Bool { refusal != nil }
 
     /// What is told of its parking.
-    var parking: Parking? { run.record.parking ?? shard.unreadable[timerKey] }
+    var parking: Parking? { run.record.parking ?? unstoredQuarantine ?? shard.unreadable[timerKey] }
+
+    /// A quarantine that format version 1 cannot store. It lasts until the upgrade or the next restart.
+    private var unstoredQuarantine: Parking? { shard.upgradeWaitlist.actors[timerKey]?.quarantine }
 
     /// Why this code cannot have the actor.
     var unreadable: ActorError? {
@@ -41,7 +44,12 @@ extension LiveActor {
     func park(_ parking: Parking, _ operations: [TurnOperation], _ tell: @escaping () -> Void) {
         if code.task != nil { run.describe() }
         interruptSteps()
-        run.park(parking)
+        if admission.allows(.runs) {
+            run.park(parking)
+        } else {
+            shard.upgradeWaitlist.add(timerKey, address, until: .v2) { $0.quarantine = parking }
+            self.refusal = .parked(address, parking)
+        }
         record(operations, tell)
         shard.logger.error(
             "\(address) is parked and runs no code until it is released: \(parking.reason)")
@@ -108,7 +116,10 @@ extension LiveActor {
 
     /// Makes the code of an actor from storage, or what stands for it.
     func loadInstance(_ stored: StoredActor) {
-        if let parking = run.record.parking { return setParked(stored, .parked(address, parking)) }
+        if let parking = run.record.parking ?? unstoredQuarantine {
+            return setParked(stored, .parked(address, parking))
+        }
+        if isHeld, let refusal { return setParked(stored, refusal) }
         do {
             instance = try enter(.state) {
                 let made = kind.makeInstance(key: address.key, database: database)

@@ -15,25 +15,25 @@ extension LiveActor {
 
     /// The command is done, or there was nothing to do: the actor is what it was, and leaves memory.
     func leaveHeld() {
-        run.hold(nil)
         refusal = nil
         phase = .departing
         shard.depart(self)
     }
 
     func park(_ steering: Steering, _ request: ShardRequest) {
-        if let parking = run.record.parking, !isHeld {
+        if let parking = run.record.parking {
             return answer(request, "the actor is already \(parking.statusName): \(parking.reason)")
         }
-        let parking = run.record.parking ?? Self.parking(by: steering, at: now)
+        let parking = Self.parking(by: steering, at: now)
         let (memory, tell) = note(steering, request, parking.reason)
         guard isHeld else { return park(parking, memory, tell) }
         isHeld = false
+        run.park(parking)
         record(memory, tell)
     }
 
     func release(_ steering: Steering, _ request: ShardRequest) throws {
-        guard run.record.parking != nil, !isHeld else {
+        guard run.record.parking != nil else {
             if unreadable == .databaseUnreadable { return try retryMigration(steering, request) }
             if let unreadable { throw unreadable }
             return answer(request, "the actor is not parked")
@@ -48,7 +48,6 @@ extension LiveActor {
         let isInterrupted = try pages.stagingMarker() != nil
         if isHeld {
             // It stays in memory while the migration runs, like an actor whose migration has just failed.
-            run.hold(nil)
             (isHeld, refusal) = (false, .databaseUnreadable)
         }
         DatabaseMigrator(actor: self).run(isInterrupted: isInterrupted, isRetry: true) { [self] failure in

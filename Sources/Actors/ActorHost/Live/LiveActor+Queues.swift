@@ -29,12 +29,8 @@ extension LiveActor {
             return refuseFull(.queueFull(queue, capacity: rules.capacity), request)
         }
         let accepted = ActorReply.accepted(message.number)
-        let memory =
-            identity.map { identity in
-                remember(
-                    identity, acknowledged: request.request.identity?.acknowledged ?? 0,
-                    waits ? .message(message.number) : .reply(ReplyRecord.encode(accepted)))
-            } ?? []
+        let memory = remember(
+            request.request, waits ? .message(message.number) : .reply(ReplyRecord.encode(accepted)))
         store(message, memory) { if !waits { request.reply(.success(accepted)) } }
         if waits { wait(for: message.number, timeout, request) }
     }
@@ -42,10 +38,10 @@ extension LiveActor {
     /// A session repeats a request under its sequence only until it has an answer, so what it was told stays
     /// true for copies that come later (A13). Whoever repeats a key asks whether there is room by now.
     private func refuseFull(_ error: ActorError, _ request: ShardRequest) {
-        guard let identity = request.request.identity, case .session = request.request.identityInActor else {
+        guard case .session = request.request.identityInActor else {
             return request.reply(.failure(error))
         }
-        record(remember(identity, .reply(ReplyRecord.encode(.failure(error))))) {
+        record(remember(request.request, .reply(ReplyRecord.encode(.failure(error))))) {
             request.reply(.failure(error))
         }
     }
@@ -88,11 +84,12 @@ extension LiveActor {
             let error = ActorError(
                 "message_expired", "the message expired after \(retention) in queue \"\(queue)\"",
                 group: "queue")
-            var operations = expired.map {
-                TurnOperation.delete(.message, id: TurnOperation.itemID($0.number))
+            for message in expired {
+                commit.add(.delete(.message, id: TurnOperation.itemID(message.number)))
+                commit.add(answer(message.requester, .failure(error)))
+                if commit.byteCount > ActorCommit.pendingBytesMax { record([]) {} }
             }
-            for message in expired { operations += answer(message.requester, .failure(error)) }
-            record(operations) { [self] in
+            record([]) { [self] in
                 for message in expired { tellWaiters(of: message.number, .failure(error)) }
             }
         }

@@ -56,7 +56,10 @@ extension LiveActor {
     }
 
     /// Performs an action that another actor calls, and answers.
-    func receive(_ action: String, _ input: [UInt8], _ message: ActorMessage, at place: MessagePlace) {
+    /// - Throws: `cluster.upgrade_pending`, in which case the call must wait.
+    func receive(
+        _ action: String, _ input: [UInt8], _ message: ActorMessage, at place: MessagePlace
+    ) throws(ActorError) {
         touch()
         do {
             var isQuery = false
@@ -77,6 +80,7 @@ extension LiveActor {
             }
         } catch {
             let told = publicError(error, of: "action \(action)")
+            if told.awaitedVersion != nil { throw told }
             shard.record(
                 [shard.note(place), shard.answer(message, at: place, .failure(told))], in: log)
         }

@@ -1,5 +1,7 @@
 import ByteCoding
+import ClientProtocol
 import Identifiers
+import Logging
 import MailboxCore
 import ScheduleCore
 import TimeAndChance
@@ -16,27 +18,58 @@ extension LiveActor {
     /// - Parameter entry: goes into the record behind the operations.
     func record(_ operations: [TurnOperation], noting entry: HistoryEntry? = nil, _ release: Release) {
         if !commit.isEmpty || !operations.isEmpty || entry != nil || run.isChanged {
-            append(operations, entry, of: id, wake: wakeTime())
+            appendOrDiscard(operations, entry, wake: wakeTime())
         }
-        shard.whenCommitted(log, release)
+        if commit.isDiscarded { release.drop() } else { shard.whenCommitted(log, release) }
+    }
+
+    /// Records operations that are independent of each other, in as many records as they need.
+    func recordInBatches(_ operations: [TurnOperation]) {
+        for operation in operations {
+            commit.add(operation)
+            if commit.byteCount > ActorCommit.pendingBytesMax { record([]) {} }
+        }
+    }
+
+    /// Records the run's pending operations now if they are large or would be rejected, so that they cannot
+    /// fail an unrelated request whose record they would share.
+    func recordPendingIfUnsafe() {
+        guard phase == .awake, !commit.isEmpty || run.isChanged else { return }
+        guard commit.byteCount <= ActorCommit.pendingBytesMax else { return record([]) {} }
+        let admission = admission
+        guard admission.version < .current else { return }
+        let status: [TurnOperation] = run.isChanged ? [.set(.run, run.record.encoded())] : []
+        do { try admission.check(commit.operations + status) } catch { record([]) {} }
+    }
+
+    var admission: RecordAdmission {
+        RecordAdmission(version: shard.store.formatVersion, stored: commit.storedFeature)
     }
 
     /// Appends a record also if nothing has changed but the time at which a restart must wake the actor.
     /// - Parameter isLeaving: the run's code is about to be ended in good order.
     func recordWake(isLeaving: Bool = false, _ then: @escaping () -> Void = {}) {
         let wake = wakeTime(isLeaving: isLeaving)
-        if wake != commit.wake || !commit.isEmpty || run.isChanged { append([], of: id, wake: wake) }
+        if wake != commit.wake || !commit.isEmpty || run.isChanged { appendOrDiscard([], nil, wake: wake) }
         whenCommitted(then)
     }
 
+    private func appendOrDiscard(_ operations: [TurnOperation], _ entry: HistoryEntry?, wake: WakeTime?) {
+        guard !commit.isDiscarded else { return withdraw(operations) }
+        do { try append(operations, entry, of: id, wake: wake) } catch {
+            withdraw(operations)
+            discardActivation(because: error)
+        }
+    }
+
+    /// - Throws: if `RecordAdmission` rejects the record. Nothing was written then.
     func append(
         _ operations: [TurnOperation], _ entry: HistoryEntry? = nil, of id: ActorID?, wake: WakeTime?
-    ) {
+    ) throws(ActorError) {
         if let wake, wake != commit.wake, !wake.isNow, !run.isClosed, !isParked { describeRun() }
         let changes = database.changes(in: commit.operations) + database.changes(in: operations)
-        let body = commit.seal(
-            of: id, operations, entry, &run, wake: wake, mayEditState: shard.store.formatVersion >= .v2,
-            &shard.scratch)
+        let body = try commit.seal(
+            of: id, operations, entry, &run, wake: wake, version: shard.store.formatVersion, &shard.scratch)
         lastPosition = shard.append(body, to: log)
         database.recorded(changes, at: lastPosition)
     }
@@ -53,13 +86,17 @@ extension LiveActor {
             return deduplication.isEmpty
                 ? nil : .at(Tombstone.expiry(destroyedAt: run.record.since))
         }
+        if isHeld, isParked, !run.record.status.hasEnded {
+            // The command needed no user code, so the run keeps its wake time. A crash is counted by now.
+            return commit.wake == .interrupted ? .atOnce : commit.wake
+        }
         let isOver = (run.record.status.hasEnded || run.record.status == .paused) && schedules.wake == nil
-        guard isParked, run.record.parking == nil, !isOver else {
+        guard isParked, !isHeld, run.record.parking == nil, !isOver else {
             let wake = run.wake(after: commit.wake, isLeaving: isLeaving) { queues in
                 // The next record takes what has just come, and this one may be the last that is kept.
                 mailbox.hasReady(in: queues) ? 0 : mailbox.nextVisible(in: queues)
             }
-            return isParked ? wake : withSchedules(wake)
+            return isParked && !isHeld ? wake : withSchedules(wake)
         }
         // This code cannot read its state. Now that something has come for it, other code may be able to.
         let isKnown = run.record.status == .stalled || commit.wake.isNow
@@ -80,6 +117,8 @@ extension LiveActor {
 
     /// When this process is to wake the actor again that has left memory; nil: when something comes for it.
     var nextWake: UInt64? {
+        // The delay keeps a record that is rejected in every activation from causing a busy loop.
+        if commit.isDiscarded, !isHeld { return (shard.reading.wall + .seconds(1)).rawValue }
         if comesBack { return WakeTime.atOnce.stored }
         guard run.record.status != .destroyed else { return commit.wake.stored }
         guard !isParked else { return nil }
@@ -92,5 +131,71 @@ extension LiveActor {
 
     /// Calls `then` when everything that was appended to the partition so far is committed (R17), and never
     /// if the epoch ends first.
-    func whenCommitted(_ then: @escaping () -> Void) { shard.whenCommitted(log, .call(then)) }
+    func whenCommitted(_ then: @escaping () -> Void) {
+        if !commit.isDiscarded { shard.whenCommitted(log, .call(then)) }
+    }
+}
+
+/// Recovers from a rejected record whose changes were already made in memory.
+extension LiveActor {
+    /// Reverts what an unwritten record has done to the partition's outbox and inbox.
+    func withdraw(_ operations: [TurnOperation] = []) {
+        log.mail.outbox.withdraw(at: log.position.next)
+        if case .message(_, let place, _)? = shard.caller {
+            for case .ofPartition(.put(.inbox, _, _)) in commit.operations + operations {
+                _ = log.mail.inbox.note(place.number - 1, from: place.source, place.flow)
+            }
+        }
+        commit.removeAll()
+    }
+
+    /// Removes the actor from memory, so that the next activation starts from the last written record.
+    ///
+    /// A management command that caused the record gets the error. Otherwise the run caused it, and stalls.
+    func discardActivation(because error: ActorError) {
+        guard !commit.isDiscarded, phase != .lost else { return }
+        shard.logger.warning("a change to \(address) was not stored: \(error.message)")
+        withdraw()
+        phase = .departing
+        endActions(.moved)
+        commit.isDiscarded = true
+        var isCommand = false
+        if case .request(let request)? = shard.caller, request.request.target == address {
+            var response = error
+            switch request.request.operation {
+            case .steer: isCommand = true
+            // An earlier record may have stored the message.
+            case .send, .request: response = .moved
+            default: break
+            }
+            shard.whenCommitted(log, .call { [response] in request.reply(.failure(response)) })
+        }
+        let stored = isCommand ? commit.run : stallStoredRun(after: error)
+        closeRun()
+        // The callers on the stack continue as if the record had been written. Their releases are dropped.
+        shard.executor.post { [self] in
+            guard phase != .lost else { return }
+            (phase, refusal) = (.departing, nil)
+            run.replaceRecord(by: stored)
+            for call in calls.all { call.lose() }
+            shard.whenCommitted(log, .call { [self] in shard.depart(self) })
+        }
+    }
+
+    /// - Returns: the run as it is stored afterwards.
+    private func stallStoredRun(after error: ActorError) -> RunRecord {
+        let stored = commit.run
+        guard !stored.status.hasEnded, stored.status != .paused, stored.parking == nil else { return stored }
+        var stalled = RunCore(stored, wake: .atOnce)
+        // Keeps the failure of a run that is rolling back.
+        stalled.begin()
+        stalled.stall(error.stallReason, isQuarantined: false, at: now)
+        let operations: [TurnOperation] = [
+            .set(.run, stalled.record.encoded()), .wake(at: WakeTime.atOnce.stored),
+        ]
+        lastPosition = shard.append(ActorCommit.record(of: id, nil, operations), to: log)
+        shard.parkedRuns.insert(timerKey)
+        awaitUpgrade(after: error) { $0.resumesRun = true }
+        return stalled.record
+    }
 }

@@ -1,5 +1,6 @@
 import ByteCoding
 import ClientProtocol
+import Identifiers
 import Logging
 import MailboxCore
 import PartitionStore
@@ -39,11 +40,41 @@ extension LiveActor {
         return deduplication.check(identity)
     }
 
+    /// Compares the request with the request that first used its idempotency key.
+    func checkKey(of request: ActorRequest) throws(ActorError) -> IdempotencyKeyCheck {
+        guard let key = request.clientKey else { return .accepted }
+        _ = try recall(key)
+        // Before format version 3, the key of a running action is known in memory only.
+        if let running = actions.values.first(where: { $0.identity == key })?.requests.first {
+            return running.request.fingerprint.matches(request.fingerprint) ? .accepted : .reused
+        }
+        return IdempotencyKeyCheck(request, against: deduplication, at: now)
+    }
+
+    /// Binds the request's idempotency key without storing a response under it.
+    func bindKey(of request: ActorRequest) -> [TurnOperation] {
+        guard let key = request.clientKey, let fingerprint = storableFingerprint(of: request),
+            deduplication.entry(for: key)?.fingerprint != fingerprint
+        else { return [] }
+        return deduplication.bind(key, to: fingerprint, at: now.rawValue).map(TurnOperation.init)
+    }
+
+    private func storableFingerprint(of request: ActorRequest) -> RequestFingerprint? {
+        request.clientKey != nil && shard.store.formatVersion >= .v3 ? request.fingerprint : nil
+    }
+
     /// Answers a request that has come before.
     /// - Returns: false if it is new.
     func answerIfKnown(_ request: ShardRequest) -> Bool {
         guard let identity = request.request.identityInActor else { return false }
         do {
+            switch try checkKey(of: request.request) {
+            case .accepted: break
+            case .expired: if identity == request.request.clientKey { return false }
+            case .reused:
+                shard.answerRead(request, with: .failure(.idempotencyKeyReused))
+                return true
+            }
             switch try recall(identity) {
             case .new: return false
             case .known(let outcome): repeatReply(outcome, request)
@@ -72,24 +103,28 @@ extension LiveActor {
                 }
                 guard deduplication.unreadFrom == nil else { return readOn() }
                 // The request that woke the actor could forget nothing, and may be the only one.
-                commit.add(deduplication.sweep(now.rawValue).map(TurnOperation.init))
+                repeat {
+                    recordInBatches(deduplication.sweep(now.rawValue).map(TurnOperation.init))
+                } while deduplication.isSweeping
             }
         }
     }
 
     /// Remembers a reply in the record of its effect (A13).
-    func remember(
-        _ identity: RequestIdentityID, acknowledged: UInt64 = 0, _ outcome: DeduplicationCore.Outcome
-    ) -> [TurnOperation] {
-        deduplication.record(identity, outcome, acknowledged: acknowledged, at: now.rawValue)
-            .map(TurnOperation.init)
+    func remember(_ identity: RequestIdentityID, _ outcome: DeduplicationCore.Outcome) -> [TurnOperation] {
+        // The entry keeps its fingerprint, which may not be loaded yet.
+        if deduplication.mayLack(identity) { _ = try? recall(identity) }
+        return deduplication.record(identity, outcome, at: now.rawValue).map(TurnOperation.init)
     }
 
-    func remember(
-        _ identity: RequestIdentity?, _ outcome: DeduplicationCore.Outcome
-    ) -> [TurnOperation] {
-        guard let identity else { return [] }
-        return remember(identity.identityInActor, acknowledged: identity.acknowledged, outcome)
+    /// Stores the outcome of a request under its identity, and binds its idempotency key.
+    func remember(_ request: ActorRequest, _ outcome: DeduplicationCore.Outcome) -> [TurnOperation] {
+        guard let identity = request.identityInActor else { return [] }
+        let isMessageKey = if case .message = identity { true } else { false }
+        let changes = deduplication.record(
+            identity, outcome, acknowledged: request.identity?.acknowledged ?? 0,
+            fingerprint: isMessageKey ? nil : storableFingerprint(of: request), at: now.rawValue)
+        return changes.map(TurnOperation.init) + (isMessageKey ? bindKey(of: request) : [])
     }
 
     func repeatReply(_ outcome: DeduplicationCore.Outcome, _ request: ShardRequest) {
@@ -98,8 +133,7 @@ extension LiveActor {
         case .destroyed: request.reply(.failure(.destroyed(address)))
         case .message(let number):
             guard case .request(_, _, let timeout, _) = request.request.operation else {
-                return request.reply(
-                    .failure(.badRequest("this request ID was already used for a different request")))
+                return request.reply(.failure(.idempotencyKeyReused))
             }
             wait(for: number, timeout, request)
         case .reply(let bytes):

@@ -61,7 +61,7 @@ extension LiveActor {
                 return (reply, effects)
             }
             if isQuery { return shard.answerRead(request, with: .success(reply)) }
-            let memory = remember(request.request.identity, .reply(ReplyRecord.encode(reply)))
+            let memory = remember(request.request, .reply(ReplyRecord.encode(reply)))
             record(turn, also: memory) { request.reply(.success(reply)) }
         } catch {
             refuse(request, publicError(error, of: place.description))
@@ -73,10 +73,10 @@ extension LiveActor {
     /// Everything else says how things stand, like a query, and may be asked again.
     private func refuse(_ request: ShardRequest, _ error: ActorError) {
         let memory = ReplyRecord.encode(.failure(error))
-        guard error.isOfUserCode, let identity = request.request.identity, !isQuery(request),
+        guard error.isOfUserCode, request.request.identity != nil, !isQuery(request),
             memory.count <= RecordedValue.bytesMax
         else { return shard.answerRead(request, with: .failure(error)) }
-        record(remember(identity, .reply(memory))) { request.reply(.failure(error)) }
+        record(remember(request.request, .reply(memory))) { request.reply(.failure(error)) }
     }
 
     private func isQuery(_ request: ShardRequest) -> Bool {
@@ -86,7 +86,14 @@ extension LiveActor {
 
     /// What a caller may know of an error of user code; the log has all of it (A14).
     func publicError(_ error: any Error, of what: String) -> ActorError {
-        if let error = error as? ActorError { return error }
+        if let error = error as? ActorError {
+            // The error may be stored, and sent to other nodes.
+            let bytes = error.metadata.reduce(error.group.utf8.count + error.code.utf8.count) {
+                $0 + $1.key.utf8.count + $1.value.utf8.count
+            }
+            guard bytes + error.message.utf8.count > RecordedValue.bytesMax else { return error }
+            return .tooLarge("the error of \(what)", limit: RecordedValue.bytesMax)
+        }
         let failure = failureRecord(of: error)
         shard.logger.error("\(what) of \(address) failed: \(failure.type): \(failure.message)")
         return .internalError

@@ -42,11 +42,13 @@ extension LiveActor {
     }
 
     /// Records an actor that has nothing yet, without any of its code.
-    func createEmpty(replacing tombstone: Tombstone?, for source: String) {
+    func createEmpty(replacing tombstone: Tombstone?, for source: String) throws(ActorError) {
+        try admission.require(.storage, for: "restoring an actor")
         run.park(parking(restoring: source))
-        let operations = creation(replacing: tombstone, at: now) + [.set(.state, Array("{}".utf8))]
-        append(operations, of: tombstone?.id, wake: .never)
+        let (operations, remainder) = creation(replacing: tombstone, at: now)
+        try append(operations + [.set(.state, Array("{}".utf8))], of: tombstone?.id, wake: .never)
         id = ActorID(rawValue: lastPosition.rawValue)
+        recordInBatches(remainder)
     }
 
     func restore(_ text: String, from source: String, _ steering: Steering, _ request: ShardRequest) throws {

@@ -101,8 +101,14 @@ extension LiveActor {
             return try performTurn(.hook("onFailure")) { ((), try instance.fail(failure, now: now)) }.turn
         } catch {
             shard.logger.error("onFailure of \(address) failed: \(error)")
+            discardIfUpgradePending(error)
             return RecordableTurn()
         }
+    }
+
+    /// A hook that needs a newer format must not be skipped, so the run repeats it after the upgrade.
+    private func discardIfUpgradePending(_ error: any Error) {
+        if let error = error as? ActorError, error.awaitedVersion != nil { discardActivation(because: error) }
     }
 
     /// Calls `onCancel`, whose turn commits with the end of the run.
@@ -117,6 +123,7 @@ extension LiveActor {
                 .turn
         } catch {
             shard.logger.error("onCancel of \(address) failed: \(error)")
+            discardIfUpgradePending(error)
             return nil
         }
     }

@@ -52,6 +52,7 @@ extension LiveActor {
             afterRecord { resume(.success(.fresh(value.value))) }
         } catch {
             if let reason = Self.stallReason(for: error) {
+                awaitUpgrade(after: error) { $0.resumesRun = true }
                 stall(reason)
                 return resume(.failure(RunClosed()))
             }
@@ -69,6 +70,7 @@ extension LiveActor {
     static func stallReason(for error: any Error) -> String? {
         switch error {
         case let error as ActorError where error.isOfState: error.message
+        case let error as ActorError where error.isRecordRefusal: error.stallReason
         case let error as DatabaseError where error.reason == .unavailable: error.message
         default: nil
         }

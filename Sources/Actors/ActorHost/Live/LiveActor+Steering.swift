@@ -13,6 +13,7 @@ extension LiveActor {
         defer { if isHeld, phase == .awake { leaveHeld() } }
         if answerIfKnown(request) { return }
         do {
+            try admission.require(.runs, for: "the \(steering.name) command")
             switch steering.command {
             case .park: park(steering, request)
             case .release: try release(steering, request)
@@ -46,7 +47,7 @@ extension LiveActor {
         run.note(
             SteeringRecord(time: now.rawValue, by: steering.by, command: steering.name, outcome: detail))
         let reply = ActorReply.output(SteeringOutcome(changed: true, detail: detail).document)
-        let memory = remember(request.request.identity, .reply(ReplyRecord.encode(reply)))
+        let memory = remember(request.request, .reply(ReplyRecord.encode(reply)))
         return (memory, { request.reply(.success(reply)) })
     }
 
@@ -75,7 +76,6 @@ extension LiveActor {
     /// - Parameter needsCode: the command lets the run's code go on.
     func takeHold(needsCode: Bool = false) throws {
         if isHeld {
-            run.hold(nil)
             refusal = nil
         } else if let parking = run.record.parking {
             throw ActorError.parked(address, parking)

@@ -234,7 +234,7 @@ extension LiveActor {
         }
         guard let entry = end(step, .completed(value: bytes)) else { return }
         let operations = [put(entry, at: step.node)] + addRollback(of: step, result)
-        guard !step.request.ephemeral else {
+        if step.request.ephemeral, commit.byteCount + operations.byteCount <= ActorCommit.pendingBytesMax {
             commit.add(operations)
             return step.resume(.success(result))
         }
@@ -253,6 +253,7 @@ extension LiveActor {
         let pending = FailureRecord(type: FailureRecord.commitPending, message: reason)
         guard let entry = end(step, .uncommitted(value: bytes, pending)) else { return }
         commit.add([put(entry, at: step.node)] + addRollback(of: step, result))
+        awaitUpgrade(after: error) { $0.resumesRun = true }
         stall(reason)
         step.resume(.failure(RunClosed()))
     }

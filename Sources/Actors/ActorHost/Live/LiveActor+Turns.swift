@@ -3,6 +3,7 @@ import ByteCoding
 import ClientProtocol
 import Identifiers
 import MailboxCore
+import ScheduleCore
 import TimeAndChance
 import WorkflowCore
 
@@ -35,15 +36,9 @@ extension LiveActor {
             }
             guard let effects else { return (value, RecordableTurn()) }
             do {
-                guard let change else { return (value, try recordable(effects)) }
-                // A value is in the history, and in a reply that is remembered.
-                let result = 2 * ((value as? RecordedValue)?.bytes.count ?? 0)
-                let bytes = change.count + effects.byteCount + commit.operations.byteCount + result + others
-                guard bytes <= Self.turnBytesMax else {
-                    throw ActorError.tooLarge("the data changed by one turn", limit: Self.turnBytesMax)
-                }
+                try admit(effects, change, returning: value, others: others)
                 var turn = try recordable(effects)
-                turn.operations.append(.changeDatabase(change))
+                if let change { turn.operations.append(.changeDatabase(change)) }
                 return (value, turn)
             } catch {
                 if change != nil { database.takeBack() }
@@ -55,6 +50,37 @@ extension LiveActor {
                 enter(.state) { try? instance.restore(state: before) }
             }
             throw error
+        }
+    }
+
+    /// Checks that the turn's record will be admitted, while the turn can still fail without any effect.
+    private func admit<Value>(
+        _ effects: TurnEffects, _ change: [UInt8]?, returning value: Value, others: Int
+    ) throws(ActorError) {
+        if change != nil { try admission.require(.storage, for: "writing to the actor's database") }
+        var bytes = (effects.state?.count ?? 0) + (change?.count ?? 0) + commit.byteCount + others
+        for message in effects.messages {
+            let key = message.options.deduplicationKey?.utf8.count ?? 0
+            bytes += 128 + 2 * message.queue.utf8.count + key + message.body.count
+        }
+        for post in effects.posts { bytes += message(post).byteCount }
+        for (event, payload) in effects.broadcasts where retention[event] != nil {
+            bytes += 48 + 2 * event.utf8.count + payload.count
+        }
+        for change in effects.schedules {
+            bytes += 512
+            guard case .set(let schedule) = change else { continue }
+            try admission.require(.storage, for: "setting a schedule")
+            bytes += schedule.input.count
+        }
+        // The casts below are slow, and the value matters only close to the limit.
+        guard bytes + 2 * RecordedValue.bytesMax > RecordAdmission.turnBytesMax else { return }
+        // A value is in the history, and in a reply that is remembered.
+        if let value = value as? RecordedValue { bytes += 2 * value.bytes.count }
+        if let output = value as? [UInt8] { bytes += output.count }
+        if case .output(let output)? = value as? ActorReply { bytes += output.bytes.count }
+        guard bytes <= RecordAdmission.turnBytesMax else {
+            throw .recordTooLarge("the data that one turn writes", limit: RecordAdmission.turnBytesMax)
         }
     }
 
@@ -109,10 +135,6 @@ extension LiveActor {
             arm()
         }
     }
-
-    /// What a turn with SQL may put into its record, which has a limit (`JournalRecord.bodyBytesMax`).
-    /// Without SQL the limits of the parts are enough.
-    static let turnBytesMax = 15 << 20
 
     /// As many numbers of messages lie between two positions of the log.
     static let messagesPerRecordMax = 1 << messageNumberBits
@@ -188,25 +210,5 @@ extension LiveActor {
             shard.tellEnd(of: ended, address)
         }
         leave()
-    }
-}
-
-extension [TurnOperation] {
-    /// Of the values, without what names them.
-    var byteCount: Int {
-        reduce(0) { sum, operation in
-            switch operation {
-            case .set(_, let value), .put(_, _, let value), .changeDatabase(let value): sum + value.count
-            default: sum
-            }
-        }
-    }
-}
-
-extension TurnEffects {
-    /// What it takes of a record, about.
-    fileprivate var byteCount: Int {
-        (state?.count ?? 0) + messages.reduce(0) { $0 + $1.body.count }
-            + posts.reduce(0) { $0 + $1.body.count } + broadcasts.reduce(0) { $0 + $1.payload.count }
     }
 }

@@ -113,7 +113,8 @@ final class LiveActor: @unchecked Sendable {
     var isReleased = false
     /// It leaves memory only to come back at once, from its last record.
     var comesBack = false
-    /// It is parked for one command, without a record that says so.
+    /// It was loaded without its code for one management command. This is never part of `run.record`, so no
+    /// record can store it.
     var isHeld = false
 
     /// An actor that is about to be created.
@@ -165,7 +166,7 @@ final class LiveActor: @unchecked Sendable {
         commit = ActorCommit(after: stored, record)
         run = RunCore(record, wake: commit.wake)
         isHeld = hold != nil && record.parking == nil
-        if isHeld { run.hold(hold) }
+        if isHeld, let hold { refusal = .parked(stored.address, hold) }
         pages = StoredPages(shard.store, log.id)
         pages.name(stored.id)
         database = LiveDatabase(
@@ -176,6 +177,7 @@ final class LiveActor: @unchecked Sendable {
 
     /// Reads everything of an actor that storage has.
     func load(_ stored: StoredActor) throws {
+        if shard.store.formatVersion < .v2 { commit.storedFeature = try storedFeature(stored) }
         loadInstance(stored)
         if !run.record.status.hasEnded {
             run.history.restore(all: try shard.store.history(of: id, in: partition, run.record.life))
@@ -190,6 +192,19 @@ final class LiveActor: @unchecked Sendable {
                 try retainedEvents.restore(id: item.id, value: item.body)
             }
         }
+    }
+
+    /// Finds the version 2 formats that an earlier release has stored in a version 1 cluster.
+    private func storedFeature(_ stored: StoredActor) throws -> RecordAdmission.Feature? {
+        if try stored.stateEdits.count > 0 || pages.pageCount() > 0
+            || !shard.store.items(of: id, in: partition, space: .schedule).isEmpty
+        {
+            return .storage
+        }
+        let history = try shard.store.items(of: id, in: partition, space: .history)
+        let operations = history.map { TurnOperation.put(.history, id: $0.id, $0.body) }
+        let all = operations + [.set(.run, stored.run ?? [])]
+        return all.contains { RecordAdmission.format(of: $0) != nil } ? .runs : nil
     }
 
     var now: Timestamp { log.now(shard.reading) }

@@ -4,6 +4,7 @@ import ClientProtocol
 import Identifiers
 import MailboxCore
 import PartitionStore
+import TimeAndChance
 import WorkflowCore
 
 /// What is left of a destroyed actor: the memory of its requests, so that one that is repeated after a lost
@@ -38,6 +39,10 @@ struct Tombstone {
     /// The answer to a request that the actor knows; nil: it is new.
     func answer(to request: ActorRequest) -> Result<ActorReply, ActorError>? {
         guard let identity = request.identityInActor else { return nil }
+        // No key of a tombstone counts as expired: the tombstone itself is deleted after the retention.
+        if IdempotencyKeyCheck(request, against: memory, at: Timestamp(rawValue: 0)) == .reused {
+            return .failure(.idempotencyKeyReused)
+        }
         switch memory.check(identity) {
         case .new: return nil
         case .expired: return .failure(.sessionExpired)

@@ -39,6 +39,8 @@ final class OwnedPartition {
     /// Since when the log waits for its next commit; microseconds of the monotonic clock.
     private(set) var waitingSince: UInt64
     private var clock: PartitionClock
+    /// The positions of split records that are not fully committed, oldest first.
+    private var splitRecords: [ClosedRange<UInt64>] = []
     let mail = PartitionMail()
     /// What may happen only after the record at that position is committed, in the order of the positions.
     private var gate = Deque<(position: LogPosition, release: Release)>()
@@ -116,8 +118,22 @@ final class OwnedPartition {
     var isCommitted: Bool { committed >= position }
 
     func commit(_ position: LogPosition, _ reading: ClockReading) {
-        if position > committed { (committed, waitingSince) = (position, reading.monotonic) }
+        guard position > committed else { return }
+        (committed, waitingSince) = (position, reading.monotonic)
+        guard !splitRecords.isEmpty else { return }
+        splitRecords.removeAll { $0.upperBound <= position.rawValue }
+        if let open = splitRecords.first, open.contains(position.rawValue) {
+            committed = LogPosition(rawValue: open.lowerBound - 1)
+        }
     }
+
+    /// None of the next `count` records counts as committed until all of them are.
+    func commitTogether(next count: Int) {
+        splitRecords.append(position.next.rawValue...position.rawValue + UInt64(count))
+    }
+
+    /// Turns may run only when the state store also has the records that this epoch has appended.
+    func awaitAppendedRecords() { start = position }
 
     /// Takes out the next thing that may happen now.
     func popReleased() -> Release? {

@@ -92,6 +92,11 @@ extension Shard {
     ) {
         // Whoever serves the partition next begins it again, also if this one does.
         guard place.log.isServing, !isStopping else { return }
+        if case .failure(let error) = result, let version = error.awaitedVersion {
+            return upgradeWaitlist.add(until: version) { [self] in
+                if place.log.isServing { perform(message, place) }
+            }
+        }
         if case .call(let action, let input) = message.content, case .failure(let error) = result,
             case .steer(let steering) = ActorRequest.Operation(calling: action, input: Payload(input))
         {

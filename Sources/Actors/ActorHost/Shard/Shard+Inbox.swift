@@ -41,7 +41,12 @@ extension Shard {
                 caller = .message(batch.messages[index], place, done)
                 defer { caller = nil }
                 switch perform(batch.messages[index], place) {
-                case .performed: counters.messagesReceived += 1
+                case .performed:
+                    // The record was rejected, and the message is sent again.
+                    guard log.mail.inbox.performed(from: place.source, place.flow) >= place.number else {
+                        return done(.unavailable)
+                    }
+                    counters.messagesReceived += 1
                 case .held: isHeld = true
                 case .failed: return done(.unavailable)
                 case .departing(let actor):
@@ -73,6 +78,12 @@ extension Shard {
             return message.isAnswer ? try takeAnswer(message, place) : try request(message, place)
         } catch let error as ActorError {
             guard !message.isAnswer else { return keepAnswer(message, place) }
+            if error.awaitedVersion != nil {
+                // A call is stored and repeated after the upgrade. A message stays in the sender's outbox.
+                guard case .call = message.content else { return .held }
+                begin(message, place)
+                return .performed
+            }
             refuse(message, place, error)
             return .performed
         } catch let error as StoreError {
@@ -130,7 +141,7 @@ extension Shard {
             if actor.isParked {
                 begin(message, place)
             } else {
-                actor.receive(action, input, message, at: place)
+                try actor.receive(action, input, message, at: place)
             }
         case .answer, .returned: break
         }
@@ -162,7 +173,10 @@ extension Shard {
     func answer(
         _ message: ActorMessage, at place: MessagePlace, _ result: Result<ActorReply, ActorError>
     ) -> TurnOperation {
-        let reply = ReplyRecord.encode(result)
+        var reply = ReplyRecord.encode(result)
+        if case .failure = result, reply.count > ActorMessage.payloadBytesMax {
+            reply = ReplyRecord.encode(.failure(.tooLarge("the error", limit: ActorMessage.payloadBytesMax)))
+        }
         let content: ActorMessage.Content =
             if case .send(let queue, let body, _) = message.content {
                 .returned(queue: queue, body: body, error: reply)

@@ -64,6 +64,7 @@ extension Shard {
         do { _ = try store.items(of: .partition, in: log.id, space: .inbox) } catch {
             if error.mayPass { return readLater(TimerKey(partition: log.id, actor: .partition), error) }
         }
+        guard hasNoUnfinishedRecord(log) else { return }
         log.phase = .serving
         if log.isResumed {
             mailDue.insert(log.id)

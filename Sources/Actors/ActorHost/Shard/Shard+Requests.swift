@@ -108,6 +108,9 @@ extension Shard {
         switch try find(address, in: request.partition) {
         case .actor(let found):
             if found.phase == .departing { return found.park(request) }
+            if try found.checkKey(of: request.request) == .reused {
+                return answerRead(request, with: .failure(.idempotencyKeyReused))
+            }
             if try found.outlives(request.request.identity) {
                 return request.reply(.failure(.destroyed(address)))
             }
@@ -121,7 +124,7 @@ extension Shard {
         }
         if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
         let made = try create(
-            address, in: request.partition, input: input?.bytes, by: request.request.identity,
+            address, in: request.partition, input: input?.bytes, by: request.request,
             for: request.request.operation, replacing: tombstone)
         let reply = ActorReply.created(true, ActorDescription.of(made))
         whenCommitted(request.partition) { request.reply(.success(reply)) }

@@ -21,7 +21,7 @@ extension Shard {
                 try ActorImage(piece: piece, in: log).head != nil
             else { throw ActorError.notFound(address) }
             let actor = LiveActor(creating: address, kind: kind, input: nil, shard: self, in: log)
-            actor.createEmpty(replacing: tombstone, for: source)
+            try actor.createEmpty(replacing: tombstone, for: source)
             add(created: actor, replacing: tombstone)
             return actor.steer(steering, request)
         }

@@ -56,6 +56,7 @@ final class Shard: @unchecked Sendable {
     /// Runs that stalled in this process; only other code can continue them, and that comes with another
     /// process.
     var parkedRuns: Set<TimerKey> = []
+    var upgradeWaitlist = UpgradeWaitlist()
     /// Partitions of which something committed waits to be let out.
     private var releasing: [OwnedPartition] = []
     /// Kinds whose runs go on when they are told to end, so that hibernating them would only cost memory.
@@ -161,12 +162,13 @@ final class Shard: @unchecked Sendable {
         reading = clock.reading()
         if settings.rules.contains(.steadyTime) { reading = steadyClock.steady(reading) }
         if !events.isEmpty || !releasing.isEmpty { goOnWithEvents() }
+        if upgradeWaitlist.awaited != nil { checkUpgradeWaitlist() }
         fireTimers()
     }
 
     /// How long the thread may wait for work, in microseconds.
     private func deadline() -> UInt64? {
-        guard let next = timers.next(), clock.isReal else { return nil }
+        guard clock.isReal, let next = upgradeWaitlist.wakeTime(timers.next(), reading) else { return nil }
         return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
     }
 
@@ -216,7 +218,8 @@ final class Shard: @unchecked Sendable {
     /// What comes after the end of the epoch is dropped.
     func append(_ body: consuming TurnBody, to log: OwnedPartition) -> LogPosition {
         guard !log.isOver else { return log.position }
-        trimMail(log, &body)
+        if SplitRecord.isNeeded(for: body) { return appendInParts(body, to: log) }
+        if body.byteCount <= RecordAdmission.turnBytesMax { trimMail(log, &body) }
         let record = log.seal(body, reading)
         outgoing.append(record)
         noteChanges(in: record)
@@ -337,7 +340,7 @@ final class Shard: @unchecked Sendable {
 
     func create(
         _ address: ActorAddress, in partition: PartitionID, input: [UInt8]?,
-        by identity: RequestIdentity? = nil, for operation: ActorRequest.Operation?,
+        by request: ActorRequest? = nil, for operation: ActorRequest.Operation?,
         replacing tombstone: Tombstone?
     ) throws -> LiveActor {
         guard let log = partitions[partition], log.isServing else { throw ActorError.notOwner }
@@ -351,7 +354,7 @@ final class Shard: @unchecked Sendable {
         do {
             // What is refused is to leave nothing behind.
             if let operation { try actor.check(operation) }
-            try actor.create(by: identity, replacing: tombstone)
+            try actor.create(by: request, replacing: tombstone)
             // Its code may have taken so long that the epoch has ended.
             if log.isOver { throw ActorError.moved }
         } catch {

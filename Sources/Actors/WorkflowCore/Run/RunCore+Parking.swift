@@ -18,9 +18,6 @@ extension RunCore {
     /// None of the actor's code runs until `unpark`.
     public mutating func park(_ parking: Parking) { (record.parking, isChanged) = (parking, true) }
 
-    /// Parks the actor for one command without a record, or with nil ends that.
-    public mutating func hold(_ parking: Parking?) { record.parking = parking }
-
     /// Forgets parking and strikes. Also a stalled run looks whether its code fits by now.
     public mutating func unpark() {
         (record.parking, record.strikes, isChanged) = (nil, [], true)

@@ -1,0 +1,36 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Testing
+import WorkflowTrials
+
+/// A command that needs no user code leaves a hibernating actor as it found it.
+@Suite struct CommandWithoutCodeTests {
+    private static let sleeper: Depot.Script = { workflow, log in
+        try await workflow.sleep("night", for: .seconds(3_600))
+        try await workflow.step("morning") { log.note("morning") }
+        return nil
+    }
+
+    @Test(arguments: [
+        Steering.Command.unschedule(name: "first"), .unschedule(name: "unknown"), .release, .recover,
+        .resume, .rewind(step: "night", isPreview: true), .rewind(step: "unknown"), .readImage(piece: 0),
+    ])
+    func theActorStaysAsleepAndKeepsItsTimers(command: Steering.Command) async throws {
+        try await inWarehouse(.hibernatedAtEveryWait, script: Self.sleeper) { node in
+            _ = try await node.call("depot", "a", "plan", "\"first\"")
+            _ = try await node.call("depot", "a", "plan", "\"second\"")
+            try await node.until("it hibernates") { try await !node.describe("depot", "a").isAwake }
+            let before = try await node.describe("depot", "a")
+            _ = try await node.steer("depot", "a", command)
+            #expect(try await node.describe("depot", "a") == before)
+            node.crash()
+            #expect(try await node.describe("depot", "a") == before)
+            node.clock.advance(by: .seconds(3_600))
+            try await node.until("the sleep ends") { node.effects.names == ["morning"] }
+            node.clock.advance(by: .days(1))
+            let expected = command == .unschedule(name: "first") ? "102" : "202"
+            try await node.until("the schedules fire") { try await node.count() == expected }
+        }
+    }
+}

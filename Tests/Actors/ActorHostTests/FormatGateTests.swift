@@ -1,0 +1,158 @@
+import ActorHost
+import Apus
+import ByteCoding
+import ClientProtocol
+import Identifiers
+import PartitionStore
+import Testing
+import WorkflowTrials
+
+/// The host writes only formats that the cluster's version allows.
+@Suite struct FormatGateTests {
+    private static let pending = "cluster.upgrade_pending"
+
+    /// Checks the stored data against the limits of the decoders of release 0.1.
+    private static func expectVersion1(_ node: TrialNode<Warehouse>) {
+        let store = node.store
+        #expect(store.namedSpaces.allSatisfy { $0.rawValue <= 10 })
+        for partition in (0..<store.identity.ring.partitionCount).map({ PartitionID($0) }) {
+            for actor in store.actors(in: partition, kind: nil, limit: .max, after: nil) {
+                #expect(actor.run?.first == 1)
+                let history = store.items(of: actor.id, in: partition, space: .history)
+                #expect(history.allSatisfy { $0.body[0] <= 5 })
+                let keys = store.items(of: actor.id, in: partition, space: .deduplication)
+                #expect(keys.allSatisfy { $0.body[0] == 1 })
+            }
+        }
+    }
+
+    @Test func requestsThatNeedANewerFormatFailUntilTheUpgrade() async throws {
+        let script: Depot.Script = { workflow, _ in try await workflow.next("ask", from: \.asks).body }
+        try await inWarehouse(at: .v1, script: script) { node in
+            let write = ActorRequest.Operation.action("write", input: .null)
+            #expect(try await node.refusal("depot", "a", write, as: .key("k")) == Self.pending)
+            #expect(try await node.refusal(of: "plan", "\"daily\"") == Self.pending)
+            #expect(try await node.steer("depot", "a", .pause(reason: "")) == Self.pending)
+            #expect(try await node.steer("depot", "a", .park(reason: "")) == Self.pending)
+            #expect(try await node.count() == "0")
+            _ = try await node.perform("depot", "b", .action("add", input: Payload("1")), as: .key("k"))
+            #expect(try await node.perform("depot", "b", .destroy) == .destroyed)
+            Self.expectVersion1(node)
+            node.store.formatVersion = .v2
+            #expect(try await node.perform("depot", "a", write, as: .key("k")) == .output(Payload("1")))
+            #expect(try await node.steer("depot", "a", .pause(reason: "")) == "done")
+        }
+    }
+
+    @Test(
+        arguments: ["turn", "commit", "result", "version", "child", "adopted child"],
+        [Trial<Warehouse>.Way.live, .hibernatedAtEveryWait])
+    func aRunWaitsAndResumesWhenTheVersionRises(feature: String, way: Trial<Warehouse>.Way) async throws {
+        let script: Depot.Script = { workflow, log in
+            try await workflow.step("before") { log.note("before") }
+            switch feature {
+            case "turn": _ = try await workflow.turn("write") { try Depot.write(&$0) }
+            case "commit":
+                try await workflow.step("step") {
+                } commit: { turn in
+                    _ = try Depot.write(&turn)
+                }
+            case "result": return 7
+            case "version": _ = try await workflow.version("change", latest: 2)
+            case "child": try await workflow.start("start", \Warehouse.ledger, "child")
+            default: try await workflow.start("start", \Warehouse.ledger, "child", endOfParent: .cancels)
+            }
+            return nil
+        }
+        try await inWarehouse(at: .v1, way, script: script) { node in
+            try await node.create("depot", "a")
+            #expect(try await node.reach("stalled").reason.contains("format version 2"))
+            #expect(try await node.call("depot", "a", "add", "10") == "10")
+            #expect(try await node.refusal("ledger", "child", .describe) == "actor.not_found")
+            Self.expectVersion1(node)
+            if feature == "result" { node.crash() }
+            try await node.reach("stalled")
+            node.store.formatVersion = .current
+            try await node.reach("completed")
+            #expect(try await node.count() == (["turn", "commit"].contains(feature) ? "11" : "10"))
+            #expect(node.effects.entries.count == 1)
+            if feature.hasSuffix("child") {
+                #expect(try await node.refusal("ledger", "child", .describe) == nil)
+            }
+        }
+    }
+
+    @Test func aStepFailsWithoutItsErrorValueAtVersion1() async throws {
+        let script: Depot.Script = { workflow, _ in
+            try await workflow.step("fail", retry: .never) { () -> Void in throw ActorError("no", "no stock")
+            }
+            return nil
+        }
+        try await inWarehouse(at: .v1, script: script) { node in
+            try await node.create("depot", "a")
+            #expect(try await node.reach("failed").failure.contains("no stock"))
+            Self.expectVersion1(node)
+        }
+    }
+
+    @Test func callsAndMessagesOfOtherActorsWaitForTheUpgrade() async throws {
+        let script: Depot.Script = { workflow, _ in
+            guard workflow.key.parts == ["a"] else { return nil }
+            let count = try await workflow.call("write", \Warehouse.depot, "b") { $0.write() }
+            try await workflow.turn("note") { $0.state.count = count }
+            return nil
+        }
+        try await inWarehouse(at: .v1, script: script) { node in
+            try await node.create("depot", "a")
+            try await node.until("the call arrives") {
+                try await node.refusal("depot", "b", .describe) == nil
+            }
+            node.clock.advance(by: .seconds(600))
+            #expect(try await node.describe("depot", "a").status == "waiting")
+            Self.expectVersion1(node)
+            node.store.formatVersion = .v2
+            try await node.reach("completed")
+            #expect(try await [node.count("a"), node.count("b")] == ["1", "1"])
+        }
+    }
+
+    @Test func migrationsAndSchedulesOfNewCodeWaitForTheUpgrade() async throws {
+        for migrates in [true, false] {
+            try await inWarehouse(at: .v1) { node in
+                try await node.create("ledger", "l")
+                var next = Warehouse()
+                if migrates { next.ledger.migrations = ["CREATE TABLE entries (amount)"] }
+                next.ledger.plansAtWake = !migrates
+                try node.deploy(next)
+                let add = ActorRequest.Operation.action("add", input: Payload("1"))
+                #expect(try await node.refusal("ledger", "l", add) == (migrates ? Self.pending : nil))
+                #expect(try await node.refusal("ledger", "new", add) == Self.pending)
+                Self.expectVersion1(node)
+                node.store.formatVersion = .v2
+                try await node.until("the actor catches up by itself") {
+                    node.clock.advance(by: .seconds(1))
+                    return node.store.namedSpaces.contains(migrates ? .page : .schedule)
+                }
+                #expect(try await node.call("ledger", "l", "add", "1") == (migrates ? "1" : "2"))
+            }
+        }
+    }
+
+    /// Release 0.2 wrote these formats in clusters that release 0.1 had created.
+    @Test func anActorThatAlreadyStoresNewerFormatsKeepsWorking() async throws {
+        let script: Depot.Script = { workflow, _ in try await workflow.next("ask", from: \.asks).body }
+        try await inWarehouse(at: .v2, script: script) { node in
+            _ = try await node.call("depot", "sql", "write")
+            _ = try await node.call("depot", "clock", "plan", "\"daily\"")
+            try await node.create("depot", "paused")
+            _ = try await node.steer("depot", "paused", .pause(reason: ""))
+            node.store.formatVersion = .v1
+            node.crash()
+            #expect(try await node.call("depot", "sql", "write") == "2")
+            #expect(try await node.steer("depot", "paused", .resume) == "done")
+            #expect(try await node.refusal(of: "write", at: "paused") == Self.pending)
+            node.clock.advance(by: .days(1))
+            try await node.until("the schedule fires") { try await node.count("clock") == "101" }
+        }
+    }
+}

@@ -1,0 +1,179 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Identifiers
+import Synchronization
+import Testing
+import WorkflowTrials
+
+/// An idempotency key identifies one request of one caller.
+@Suite struct KeyReuseTests {
+    private typealias Operation = ActorRequest.Operation
+    private static let reused = "request.idempotency_key_reused"
+    private static let idle: LabActor.Script = { workflow, _ in
+        _ = try await workflow.next("never", from: \.chores)
+    }
+
+    private static let operations: [Operation] = [
+        .getOrCreate(input: nil), .action("add", input: Payload("1")), .action("add", input: Payload("2")),
+        .action("spend", input: Payload("1")), .action("slow", input: Payload("1")),
+        .action("slow", input: Payload("13")), .send(queue: "numbers", body: Payload("1")),
+        .send(queue: "many", body: Payload("1")),
+        .send(queue: "numbers", body: Payload("1"), options: MessageOptions(priority: 1)),
+        .send(queue: "numbers", body: Payload("1"), options: MessageOptions(deduplicationKey: "d")),
+        .send(queue: "asks", body: Payload("\"q\"")),
+        .request(queue: "asks", body: Payload("\"q\""), timeoutMillis: 0),
+        .steer(Steering(.pause(reason: ""))), .destroy,
+    ]
+
+    @Test(arguments: ["awake", "hibernated", "crashed", "destroyed", "recreated"])
+    func everyOtherRequestIsRejectedAndTheRetryMatches(condition: String) async throws {
+        let way: Trial<Lab>.Way = condition == "hibernated" ? .hibernatedAtEveryWait : .live
+        _ = try await Trial { Lab($0, Self.idle) }.run(way) { node in
+            for (index, first) in Self.operations.enumerated() {
+                let actor = "actor \(index)"
+                if index > 0 { try await node.create(actor) }
+                let outcome = try await node.refusal("lab", actor, first, as: .key("k"))
+                if condition == "crashed" { node.crash() }
+                let isGone = ["destroyed", "recreated"].contains(condition)
+                if isGone { _ = try await node.refusal("lab", actor, .destroy) }
+                if condition == "recreated" { try await node.create(actor) }
+                let before = try? await node.describe("lab", actor).state
+                for (number, other) in Self.operations.enumerated() where number != index {
+                    let refusal = try await node.refusal("lab", actor, other, as: .key("k"))
+                    #expect(refusal == Self.reused, "\(other) after \(first)")
+                }
+                #expect((try? await node.describe("lab", actor).state) == before)
+                let retry = try await node.refusal("lab", actor, first, as: .key("k"))
+                #expect(isGone ? retry != Self.reused : retry == outcome, "\(first)")
+            }
+            return true
+        }
+    }
+
+    @Test func keysAndDeduplicationKeysAreComparedAsBytes() async throws {
+        try await withoutCrashes(Self.idle) { node in
+            var replies: Set<ActorReply> = []
+            for key in ["caf\u{E9}", "cafe\u{301}", "caf\u{E9}", "cafe\u{301}"] {
+                let add = Operation.action("add", input: Payload("1"))
+                replies.insert(try await node.perform("lab", "a", add, as: .key(key)))
+                let options = MessageOptions(deduplicationKey: key)
+                let send = Operation.send(queue: "numbers", body: Payload("1"), options: options)
+                replies.insert(try await node.perform("lab", "a", send))
+            }
+            #expect(replies.count == 4)
+            return true
+        }
+    }
+
+    @Test func stepNamesAreComparedAsBytes() async throws {
+        let script: LabActor.Script = { workflow, log in
+            for name in ["caf\u{E9}", "cafe\u{301}"] { try await workflow.step(name) { log.note("step") } }
+        }
+        let (status, effects) = try await inAllWays(script) { node in
+            try await node.create()
+            return try await node.end()
+        }
+        #expect(status == "completed")
+        #expect(Set(effects.map(\.idempotencyKey)).count == 2)
+    }
+
+    @Test func scheduleNamesAreComparedAsBytes() async throws {
+        try await inWarehouse { node in
+            for name in ["caf\u{E9}", "cafe\u{301}"] {
+                _ = try await node.call("depot", "a", "plan", "\"\(name)\"")
+            }
+            #expect(try await node.steer("depot", "a", .unschedule(name: "cafe\u{301}")) == "done")
+            #expect(try await node.steer("depot", "a", .unschedule(name: "caf\u{E9}")) == "done")
+        }
+    }
+
+    @Test func aKeyBelongsToItsCaller() async throws {
+        try await live(Self.idle) { node in
+            func add(as caller: String?) async throws -> Result<ActorReply, ActorError> {
+                var request = ActorRequest(
+                    target: ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"])),
+                    operation: .action("add", input: Payload("1")), identity: .key("k"))
+                request.caller = caller
+                return await withCheckedContinuation { continuation in
+                    node.host.submit(request) { continuation.resume(returning: $0) }
+                }
+            }
+            #expect(try await add(as: "ada") == .success(.output(Payload("1"))))
+            node.crash()
+            #expect(try await add(as: "bob") == .failure(.idempotencyKeyReused))
+            #expect(try await add(as: "ada") == .success(.output(Payload("1"))))
+            // An older node forwards the retry without the caller.
+            #expect(try await add(as: nil) == .success(.output(Payload("1"))))
+            return true
+        }
+    }
+
+    @Test(arguments: [FormatVersion.v2, .v3])
+    func theKeyOfARunningActionIsBound(version: FormatVersion) async throws {
+        let (gate, open) = AsyncStream<Void>.makeStream()
+        _ = try await Trial { Kiosk(log: $0, gate: gate) }.run(.live) { node in
+            node.store.formatVersion = version
+            let sell = Operation.action("sell", input: Payload("1"))
+            let first = Task { try await node.perform("till", "a", sell, as: .key("k")) }
+            try await node.until("the action runs") { node.effects.entries.count == 1 }
+            for other in [Operation.action("sell", input: Payload("2")), .destroy, .getOrCreate(input: nil)] {
+                #expect(try await node.refusal("till", "a", other, as: .key("k")) == Self.reused)
+            }
+            let retry = Task { try await node.perform("till", "a", sell, as: .key("k")) }
+            open.finish()
+            #expect(try await [first.value, retry.value] == [.output(Payload("1")), .output(Payload("1"))])
+            #expect(node.effects.entries.count == 1)
+            return true
+        }
+    }
+
+    @Test func keysOfEarlierReleasesMatchTheirRetriesAndRejectOtherOperations() async throws {
+        try await live(Self.idle) { node in
+            node.store.formatVersion = .v2
+            let add = Operation.action("add", input: Payload("1"))
+            _ = try await node.perform("lab", "a", .getOrCreate(input: nil), as: .key("create"))
+            _ = try await node.perform("lab", "a", add, as: .key("add"))
+            node.store.formatVersion = .v3
+            node.crash()
+            #expect(try await node.perform("lab", "a", add, as: .key("add")) == .output(Payload("1")))
+            let send = Operation.send(queue: "numbers", body: Payload("1"))
+            #expect(try await node.refusal("lab", "a", send, as: .key("create")) == Self.reused)
+            #expect(try await node.refusal("lab", "a", .destroy, as: .key("add")) == Self.reused)
+            return true
+        }
+    }
+
+    @Test func aKeyIsFreeAfterItsRetentionAndAfterInvalidInput() async throws {
+        try await live(Self.idle) { node in
+            _ = try await node.perform("lab", "a", .action("add", input: Payload("1")), as: .key("k"))
+            node.clock.advance(by: .days(2))
+            let invalid = Operation.action("slow", input: Payload("\"text\""))
+            #expect(try await node.refusal("lab", "a", invalid, as: .key("k")) == "actor.validation_error")
+            let add = Operation.action("add", input: Payload("2"))
+            for _ in 0..<2 {
+                #expect(try await node.perform("lab", "a", add, as: .key("k")) == .output(Payload("3")))
+            }
+            return true
+        }
+    }
+}
+
+private struct Kiosk: Registry {
+    let till: Till
+    init() { self.init(log: EffectLog(), gate: AsyncStream { $0.finish() }) }
+    init(log: EffectLog, gate: AsyncStream<Void>) { till = Till(log: log, gate: gate) }
+}
+
+private struct Till: DurableActor {
+    struct Actions: Declarations {
+        let sell = AsyncAction<Int, Int> { context, amount in
+            context.definition.log.note("sell")
+            for await _ in context.definition.gate {}
+            return amount
+        }
+    }
+
+    let log: EffectLog
+    let gate: AsyncStream<Void>
+}

@@ -1,0 +1,146 @@
+import ActorHost
+import Apus
+import ByteCoding
+import ClientProtocol
+import Identifiers
+import PartitionStore
+import Synchronization
+import Testing
+import WorkflowTrials
+
+/// No record exceeds the journal's limit. `MemoryStore` ends the test process if one does.
+@Suite(.serialized) struct RecordSizeTests {
+    @Test(arguments: ["announce", "planMany"])
+    func anOversizedActionFailsAndChangesNothing(action: String) async throws {
+        try await inWarehouse { node in
+            #expect(try await node.refusal(of: action, "17") == "message.too_large")
+            #expect(try await node.count() == "0")
+            #expect(node.store.namedSpaces.isDisjoint(with: [.event, .schedule]))
+            #expect(try await node.refusal(of: action, "1") == nil)
+            node.crash()
+            #expect(try await node.count() == "1")
+        }
+    }
+
+    @Test(arguments: ["loop result", "loop state", "reply", "turn"])
+    func aRunWithAnOversizedValueStallsAndCanBeRecovered(place: String) async throws {
+        let size = Mutex(17 << 20)
+        let script: Depot.Script = { workflow, log in
+            let ask = try await workflow.next("ask", from: \.asks)
+            try await workflow.step("before") { log.note("before") }
+            let text = letters(size.withLock { $0 })
+            switch place {
+            case "loop result":
+                let _: String = try await workflow.loop("loop") {
+                    (_: inout Workflow<Depot>) async throws -> LoopStep<String> in .done(text)
+                }
+            case "loop state":
+                let _: Int = try await workflow.loop("loop", state: "") {
+                    (_: inout Workflow<Depot>, state: inout String) async throws -> LoopStep<Int> in
+                    guard state.isEmpty else { return .done(0) }
+                    state = text
+                    return .again
+                }
+            case "turn":
+                try await workflow.turn("announce") { turn in
+                    for _ in 0..<text.utf8.count >> 15 { turn.broadcast(\.stored, letters(1 << 15)) }
+                }
+            default: break
+            }
+            try await ask.complete(place == "reply" ? text : "a")
+            return nil
+        }
+        try await inWarehouse(script: script) { node in
+            let ask = ActorRequest.Operation.request(queue: "asks", body: Payload("1"), timeoutMillis: 0)
+            #expect(try await node.perform("depot", "a", ask, as: .key("ask")) == .timedOut)
+            #expect(try await node.reach("stalled").reason.contains("exceeds the limit"))
+            #expect(try await node.call("depot", "a", "add", "5") == "5")
+            size.withLock { $0 = 1 }
+            #expect(try await node.steer("depot", "a", .recover) == "done")
+            try await node.reach("completed")
+            #expect(
+                try await node.perform("depot", "a", ask, as: .key("ask")) == .completed(Payload("\"a\"")))
+            #expect(node.effects.entries.count == 1)
+        }
+    }
+
+    @Test(arguments: [FormatVersion.v1, .current])
+    func ephemeralStepsAreRecordedBeforeTheyFillARecord(version: FormatVersion) async throws {
+        let script: Depot.Script = { workflow, _ in
+            for page in 0..<5 {
+                let _: String = try await workflow.step("\(page)", ephemeral: true) { letters(3_500_000) }
+            }
+            return nil
+        }
+        try await inWarehouse(at: version, script: script) { node in
+            try await node.create("depot", "a")
+            #expect(try await node.reach("completed").failure == "")
+        }
+    }
+
+    /// Takes five messages of 3.5 MB, and waits.
+    private static let importer: Depot.Script = { workflow, log in
+        try await workflow.step("begin") { log.note("begin") }
+        for number in 0..<5 {
+            let crate = try await workflow.next("crate \(number)", from: \.crates).body
+            let size = crate.utf8.count
+            try await workflow.turn("count \(number)") { $0.state.count += size / 3_500_000 }
+        }
+        _ = try await workflow.next("end", from: \.asks)
+        return nil
+    }
+
+    private static func fill(_ node: TrialNode<Warehouse>) async throws {
+        for _ in 0..<5 { try await node.send("depot", "a", "crates", "\"\(letters(3_500_000))\"") }
+        try await node.until("the crates are taken") { try await node.count() == "5" }
+    }
+
+    /// Each crate is counted once before the rewind and once after it, wherever the node crashes.
+    @Test func anOversizedRewindIsAtomic() async throws {
+        let filled = Mutex<MemoryStore?>(nil)
+        try await inWarehouse(script: Self.importer) { node in
+            try await Self.fill(node)
+            #expect(try await node.steer("depot", "a", .pause(reason: "")) == "done")
+            filled.withLock { $0 = node.store.reopened(crashAfter: nil) }
+        }
+        let before = try #require(filled.withLock { $0 })
+        // The rewind has five parts: five records stage them, and five apply them.
+        for records in [1, 4, 5, 6, 9] {
+            try await inWarehouse(script: Self.importer) { node in
+                node.replaceStore(by: before.reopened(crashAfter: records))
+                #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "done")
+                #expect(node.lives == 3, "the node crashes within the rewind")
+                try await node.until("the crates are taken again") {
+                    let run = try await node.describe("depot", "a")
+                    return run.waitingFor.contains("asks")
+                }
+                #expect(try await node.count() == "10")
+                let address = ActorAddress(kind: try ActorKind("depot"), key: try ActorKey(["a"]))
+                let partition = node.store.identity.ring.partition(of: address)
+                let id = try #require(node.store.actor(at: address, in: partition)).id
+                #expect(node.store.items(of: id, in: partition, space: .message).isEmpty)
+                #expect(node.store.items(of: .partition, in: partition, space: .completion).isEmpty)
+            }
+        }
+    }
+
+    @Test func anOversizedRewindWaitsForVersion3AndChangesNothing() async throws {
+        try await inWarehouse(at: .v2, script: Self.importer) { node in
+            try await Self.fill(node)
+            #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "cluster.upgrade_pending")
+            #expect(try await node.count() == "5")
+            #expect(try await node.reach("waiting").waitingFor.contains("asks"))
+            #expect(node.effects.entries.count == 1)
+            node.store.formatVersion = .v3
+            #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "done")
+            try await node.until("the crates are taken again") { try await node.count() == "10" }
+        }
+    }
+
+    @Test func aStagedPartKeepsItsBytes() throws {
+        let part = SplitRecord.Part(isLast: true, body: [7, 3, 0])
+        #expect(part.encoded() == [1, 1, 7, 3, 0])
+        #expect(try SplitRecord.Part.decode([1, 1, 7, 3, 0]) == part)
+        #expect(throws: WireError.self) { try SplitRecord.Part.decode([2, 1]) }
+    }
+}
