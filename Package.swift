@@ -103,6 +103,18 @@ func tests(_ name: String, in folder: String, _ uses: [Target.Dependency] = []) 
         name: name, dependencies: common + uses, path: "Tests/\(folder)/\(name)", swiftSettings: house)
 }
 
+// MARK: Examples
+
+/// Each of these folders in Examples has an actor, its test and a README.
+let examples = [
+    "Onboarding", "Order", "Counter", "Worker", "EmailDrip", "Migration", "Auction", "Checkout", "Agent",
+    "OrderProcessor",
+]
+let exampleActors =
+    examples.map { "\($0)/\($0).swift" } + ["Shared/ExampleRegistry.swift", "Shared/Services.swift"]
+let exampleTests = examples.map { "\($0)/\($0)Tests.swift" } + ["Shared/FakeServices.swift"]
+let otherExampleFiles = examples.map { "\($0)/README.md" } + ["README.md", "ExampleNode", "OrderProgress"]
+
 // MARK: The package
 
 let package = Package(
@@ -117,6 +129,7 @@ let package = Package(
         .executable(name: "apus", targets: ["ApusCommand"]),
         .executable(name: "apus-load", targets: ["apus-load"]),
         .executable(name: "demo", targets: ["Demo"]),
+        .executable(name: "example-node", targets: ["ExampleNode"]),
         .executable(name: "announced", targets: ["Announced"]),
         .executable(name: "steered-shop", targets: ["SteeredShop"]),
         .executable(name: "outside-world", targets: ["OutsideWorld"]),
@@ -257,25 +270,31 @@ let package = Package(
         start("ApusCommand", ["OperatorCommands"]),
         start("apus-load", ["LoadVerifier"]),
 
-        // Examples, most of them as users' own packages compile: without the settings of the house
+        // Not dependencies, but siblings that the demo starts: see the goal `run` of the Makefile.
+        start("Demo", ["OperatorCommands", "HTTPCalls"] + nio),
+
+        // Examples, compiled with default settings like a user's package
         .target(
-            name: "AnnouncedPrograms", dependencies: ["Apus", "ApusHTTP"],
-            path: "Examples/AnnouncedPrograms"),
+            name: "ExampleActors", dependencies: ["Apus", "ApusHTTP"], path: "Examples",
+            exclude: otherExampleFiles + exampleTests, sources: exampleActors),
+        .testTarget(
+            name: "ExampleTests", dependencies: ["ExampleActors", "Apus", "ApusClient", "ApusTesting"],
+            path: "Examples", exclude: otherExampleFiles + exampleActors, sources: exampleTests),
         .executableTarget(
-            name: "Announced", dependencies: ["AnnouncedPrograms", "ApusNode"], path: "Examples/Announced"),
+            name: "ExampleNode", dependencies: ["ExampleActors", "ApusNode"], path: "Examples/ExampleNode"),
+
+        // Nodes and mock services for load tests, chaos runs and the manual's transcripts
+        .target(
+            name: "AnnouncedPrograms", dependencies: ["Apus", "ExampleActors"],
+            path: "Tests/Support/AnnouncedPrograms"),
+        .executableTarget(
+            name: "Announced", dependencies: ["AnnouncedPrograms", "ApusNode"],
+            path: "Tests/Support/Announced"),
         .executableTarget(
             name: "SteeredShop", dependencies: ["Apus", "ApusHTTP", "ApusNode"],
-            path: "Examples/SteeredShop"),
-        .target(
-            name: "OutsideWorldServer", dependencies: ["Identifiers"] + nio,
-            path: "Examples/OutsideWorldServer", swiftSettings: house),
-        .executableTarget(
-            name: "OutsideWorld", dependencies: ["OutsideWorldServer", arguments],
-            path: "Examples/OutsideWorld", exclude: ["README.md"], swiftSettings: house),
-        // Not dependencies, but siblings that the demo starts: see the goal `run` of the Makefile.
-        .executableTarget(
-            name: "Demo", dependencies: ["OperatorCommands", "HTTPCalls"] + nio, path: "Examples/Demo",
-            exclude: ["README.md"], swiftSettings: house),
+            path: "Tests/Support/SteeredShop"),
+        support("OutsideWorldServer", nio),
+        supportingProgram("OutsideWorld", ["OutsideWorldServer"]),
 
         // The cluster in one process, in virtual time, on disks with faults
         .target(name: "CFaultyDisk", dependencies: ["CSQLite"], path: "Tests/Support/CFaultyDisk"),

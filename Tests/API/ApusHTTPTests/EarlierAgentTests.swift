@@ -24,7 +24,7 @@ struct EarlierAgentTests {
                 _ = try await node.call(
                     "agent", "a", "add", #"{"role":"user","content":"\#(text)"}"#)
             }
-            try node.deploy(AnnouncedRegistry(outside: Outside(base: "http://127.0.0.1:1")))
+            try node.deploy(AnnouncedRegistry(services: Services(baseURL: "http://127.0.0.1:1")))
             var texts: [String] = []
             // Twice, because it is taken over once.
             for _ in 0..<2 {

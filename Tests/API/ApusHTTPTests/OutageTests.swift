@@ -28,7 +28,7 @@ struct OutageTests {
             try await world.stop()
         }
         let trial = Trial { _ in
-            AnnouncedRegistry(outside: Outside(base: "http://127.0.0.1:\(port)"), day: .seconds(10))
+            AnnouncedRegistry(services: Services(baseURL: "http://127.0.0.1:\(port)"), day: .seconds(10))
         }
         let (seen, _, _) = try await trial.run(.live) { node in
             for (kind, queue, body) in Self.programs {

@@ -87,7 +87,7 @@ struct LoadRunTests {
         let world = try await OutsideWorldServer.start(port: 0)
         let outside = NodeLocation(host: "127.0.0.1", port: world.port)
         let node = try await Node.start(
-            AnnouncedRegistry(outside: Outside(base: outside.description)),
+            AnnouncedRegistry(services: Services(baseURL: outside.description)),
             configuration: NodeConfiguration(dataDirectory: directory, port: 0), logger: quiet
         ) { error in Issue.record("the journal failed: \(error)") }
         var settings = settings

@@ -1,4 +1,5 @@
 import Apus
+import ExampleActors
 
 // What `apus-load` asks for in order to prove a cluster: their state says all that happened to them, so that
 // whoever reads it back sees what is missing and what is there twice.
@@ -147,7 +148,7 @@ public struct VerifyAlarm: DurableActor {
         public var firedAt: [UInt64] = []
         public init() {}
     }
-    let outside: Outside
+    let services: Services
 
     public func onCreate(_ turn: inout Turn<Self>, input: Input?) throws {
         turn.state.setAt = turn.now.rawValue
@@ -162,6 +163,6 @@ public struct VerifyAlarm: DurableActor {
         try await workflow.turn("fire") { turn in turn.state.firedAt.append(turn.now.rawValue) }
         guard try workflow.input?.rings == true else { return }
         let path = "/verify/alarms/\(workflow.key)"
-        try await workflow.step("ring") { [outside] in _ = try await outside.post(path) }
+        try await workflow.step("ring") { [services] in _ = try await services.post(path) }
     }
 }

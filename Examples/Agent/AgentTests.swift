@@ -1,0 +1,14 @@
+import Apus
+import ApusClient
+import ApusTesting
+import ExampleActors
+import Testing
+
+@Test(.crashingAfterEachRecord) func agentStoresEachMessageOnce() async throws {
+    let node = try await TestNode(FakeServices().actors)
+    let agent = node.client.agent("a")
+    try await agent.send(.init(content: "Hello"), to: \.prompts)
+    try await node.settle()
+
+    #expect(try await agent.history().map(\.content) == ["Hello", "A reply to Hello"])
+}

@@ -1,0 +1,40 @@
+import Apus
+
+/// Reserves stock and charges a card for each order. If the charge fails, the stock is released.
+public struct Checkout: DurableActor {
+    public struct State: DurableState {
+        public var status = "pending"
+        public init() {}
+    }
+    public struct NewOrder: Codable, Sendable {
+        public var id: String
+        public init(id: String) { self.id = id }
+    }
+    public struct Queues: Declarations {
+        public let orders = Queue<NewOrder>()
+        public init() {}
+    }
+    public struct Actions: Declarations {
+        public let getState = Query<State> { $0.state }
+        public init() {}
+    }
+    let services: Services
+
+    public func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.loop("checkout-loop") { loop in
+            let order = try await loop.next("wait-order", from: \.orders)
+            try await loop.rollbackCheckpoint("checkout-checkpoint")
+            try await loop.step("reserve-inventory") { [services] in
+                try await services.post("/inventory/reserve", ["orderId": order.body.id]).id
+            } rollback: { [services] reservation in
+                _ = try await services.post("/inventory/release", ["reservation": reservation])
+            }
+            try await loop.step("charge-card") { [services] in
+                try await services.post("/v1/charges", ["orderId": order.body.id]).id
+            } rollback: { [services] charge in
+                _ = try await services.post("/v1/refunds", ["charge": charge])
+            }
+            try await loop.turn("confirm") { $0.state.status = "confirmed" }
+        }
+    }
+}

@@ -1,0 +1,12 @@
+import Apus
+import ApusClient
+import ApusTesting
+import ExampleActors
+import Testing
+
+@Test(.crashingAfterEachRecord) func counterAppliesEachChangeOnce() async throws {
+    let node = try await TestNode(FakeServices().actors)
+    let counter = node.client.counter("a")
+    #expect(try await counter.request(.init(delta: 5), from: \.requests).count == 5)
+    #expect(try await counter.request(.init(delta: 2), from: \.requests).count == 7)
+}

@@ -1,0 +1,44 @@
+import Apus
+
+/// Broadcasts the status of an order after each step.
+public struct OrderProcessor: DurableActor {
+    public enum Status: String, Codable, Sendable { case pending, validated, charged, fulfilled }
+    public struct State: DurableState {
+        public var status = Status.pending
+        public init() {}
+    }
+    public struct Events: Declarations {
+        public let statusUpdated = Event<Status>()
+        public init() {}
+    }
+    public struct Actions: Declarations {
+        public let getState = Query<State> { $0.state }
+        public init() {}
+    }
+    let services: Services
+
+    public func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.step("validate") { [services] in
+            _ = try await services.post("/orders/validate")
+        } commit: {
+            $0.advance(to: .validated)
+        }
+        try await workflow.step("charge-payment") { [services] in
+            _ = try await services.post("/v1/charges")
+        } commit: {
+            $0.advance(to: .charged)
+        }
+        try await workflow.step("fulfill") { [services] in
+            _ = try await services.post("/orders/ship")
+        } commit: {
+            $0.advance(to: .fulfilled)
+        }
+    }
+}
+
+extension Turn<OrderProcessor> {
+    mutating func advance(to status: OrderProcessor.Status) {
+        state.status = status
+        broadcast(\.statusUpdated, status)
+    }
+}

@@ -1,0 +1,36 @@
+import Apus
+@_exported import ExampleActors
+
+/// The example actors, and the actors with which `apus-load` verifies a cluster.
+public struct AnnouncedRegistry: Registry {
+    public let onboarding: Onboarding
+    public let order: Order
+    public let counter: Counter
+    public let worker: Worker
+    public let emailDrip: EmailDrip
+    public let migration: Migration
+    public let auction: Auction
+    public let checkout: Checkout
+    public let agent: Agent
+    public let orderProcessor: OrderProcessor
+    public let verifyAccount = VerifyAccount()
+    public let verifyTeller = VerifyTeller()
+    public let verifyAlarm: VerifyAlarm
+
+    public init() { self.init(services: Services()) }
+
+    public init(services: Services, day: Duration? = nil) {
+        let examples = ExampleRegistry(services: services, day: day)
+        onboarding = examples.onboarding
+        order = examples.order
+        counter = examples.counter
+        worker = examples.worker
+        emailDrip = examples.emailDrip
+        migration = examples.migration
+        auction = examples.auction
+        checkout = examples.checkout
+        agent = examples.agent
+        orderProcessor = examples.orderProcessor
+        verifyAlarm = VerifyAlarm(services: services)
+    }
+}
