@@ -61,7 +61,8 @@ extension FuzzTarget {
             HistoryEntry(
                 sequence: index == operations.count - 1 ? .max : UInt64(index),
                 path: HistoryPath([.name("loop"), .iteration(7), .name("é")]),
-                recordedAt: 1_800_000_000_000_000, operation: operation)
+                recordedAt: 1_800_000_000_000_000, operation: operation,
+                inputDigest: InputDigest(rawValue: index % 5 == 4 ? 77 : 0))
         }
     }()
 

@@ -24,7 +24,7 @@ public struct FuzzTarget: Sendable {
     /// Every decoder of the house.
     public static let all: [FuzzTarget] = [
         .journalRecord, .recordRun, .turnBody, .actorKeyPath, .uuidText, .checksumFraming,
-        .historyEntry, .runRecord, .clientFrame, .serverFrame, .replicationFrame,
+        .historyEntry, .runRecord, .childCall, .clientFrame, .serverFrame, .replicationFrame,
         .snapshotMessage, .snapshotAnswer,
         .queuedMessage, .retainedEvents, .scheduleBook, .accessBook, .actionTurn, .deduplicationEntry,
         .requestIdentity, .stagedPart, .zoneFile,

@@ -1,0 +1,46 @@
+import ByteCoding
+import Testing
+import WorkflowCore
+
+/// The bytes that format version 3 adds to histories, run records and calls.
+@Suite("Golden bytes of format version 3")
+struct Version3GoldenTests {
+    private static let digest: [UInt8] = [5, 0, 0, 0, 0, 0, 0, 0]
+    private static let link: [UInt8] = [1, 2, 3].flatMap { [$0, 0, 0, 0, 0, 0, 0, 0] }
+
+    @Test func entryWithInputDigest() throws {
+        var entry = HistoryEntry(
+            sequence: 2, path: HistoryPath([.name("a")]), recordedAt: 5, operation: .attempt(nil))
+        let old = entry.encoded()
+        entry.inputDigest = InputDigest(rawValue: 5)
+        let bytes = [9] + old.dropFirst().dropLast(2) + Self.digest + [13, 0]
+        #expect(entry.encoded() == bytes)
+        #expect(try HistoryEntry.decode(bytes) == entry)
+        #expect(entry.idempotencyKey(run: [1]) != StableNames.idempotencyKey(run: [1], path: entry.path))
+        #expect(
+            try HistoryEntry.decode(old).idempotencyKey(run: [1])
+                == StableNames.idempotencyKey(run: [1], path: entry.path))
+    }
+
+    @Test func childCall() throws {
+        let bytes = [1] + Self.link + [0, 1, 0x31]
+        let call = try ChildCall.decode(bytes)
+        #expect(call.request == .start(input: [0x31]))
+        #expect([call.parent.actor, call.parent.operation, call.parent.execution] == [1, 2, 3])
+        #expect(call.encoded() == bytes)
+        #expect(throws: WireError.self) { try ChildCall.decode([2] + bytes.dropFirst()) }
+    }
+
+    @Test func runRecord() throws {
+        var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
+        run.inputDigest = InputDigest(rawValue: 5)
+        run.parent = try ChildCall.decode([1] + Self.link + [1]).parent
+        run.pendingCommand = PendingCommand(.rewind(to: "a"), after: [4])
+        run.startingChildren = ["b"]
+        let head: [UInt8] = [7, 6, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0]
+        let tail: [UInt8] = [1, 0, 1, 0x61, 1, 4, 1, 1, 0x62]
+        let bytes = [head, Self.digest, [1], Self.link, tail].flatMap { $0 }
+        #expect(run.encoded() == bytes)
+        #expect(try RunRecord.decode(bytes) == run)
+    }
+}
