@@ -27,7 +27,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 
 .DEFAULT_GOAL := help
 .PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist format clean
-.PHONY: test-fast test-product api-check docs
+.PHONY: test-fast test-upgrade test-product api-check docs
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check check-apple
 
 help: ## List the targets
@@ -56,6 +56,11 @@ test-fast: deps ## Run only the pure test suites, in parallel
 test-product: deps ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \
 		APUS_PRODUCT_FEATURES=$(FEATURES) swift test --disable-xctest --no-parallel --filter '^ProductTests\.'
+
+test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
+	@./Scripts/install-missing git python3
+	@for product in announced outside-world apus; do swift build --product $$product || exit 1; done
+	./Scripts/test-upgrade .build/debug
 
 api-check: deps ## Fail if the public API breaks programs written for LAST_RELEASE
 	swift package diagnose-api-breaking-changes $(LAST_RELEASE) $(addprefix --targets ,$(PUBLIC_MODULES))
