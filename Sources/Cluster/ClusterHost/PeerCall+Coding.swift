@@ -91,8 +91,9 @@ extension ByteWriter {
         string(error.group)
         string(error.code)
         string(error.message)
-        varint(error.metadata.count)
-        for (key, value) in error.metadata.sorted(by: { $0.key < $1.key }) {
+        let metadata = error.metadata.sorted { $0.key < $1.key }.prefix(PeerAnswer.metadataMax)
+        varint(metadata.count)
+        for (key, value) in metadata {
             string(key)
             string(value)
         }
@@ -202,7 +203,7 @@ extension ByteReader {
         let code = try string()
         let message = try string()
         var metadata: [String: String] = [:]
-        for _ in 0..<(try count("error metadata", limit: 256)) {
+        for _ in 0..<(try count("error metadata", limit: PeerAnswer.metadataMax)) {
             let key = try string()
             metadata[key] = try string()
         }

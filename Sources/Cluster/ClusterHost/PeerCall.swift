@@ -114,6 +114,8 @@ package struct PeerAnswer: Sendable {
     }
 
     package static let version: UInt8 = 1
+    /// The most metadata entries of an error that any release decodes; further entries are not sent.
+    static let metadataMax = 256
 
     package var id: UInt64
     package var body: Body

@@ -1,4 +1,5 @@
 import ActorHost
+import ClientProtocol
 import Identifiers
 import MeshProtocol
 import MeshTransport
@@ -74,6 +75,14 @@ struct UpgradeTests {
         #expect(cluster.marks == [.v3, .v3, .v3])
         #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v3 })
         await cluster.stop()
+    }
+
+    @Test func `An error with more metadata than a peer decodes still arrives`() throws {
+        let metadata = Dictionary(uniqueKeysWithValues: (0..<300).map { ("field-\($0)", "invalid") })
+        let sent = ActorError("invalid", "many fields", group: "user", metadata: metadata)
+        let answer = try PeerAnswer.decode(PeerAnswer(id: 1, body: .failure(sent)).encoded())
+        guard case .failure(let received) = answer.body else { throw ClusterLab.Failure.setup }
+        #expect(received.code == "invalid" && received.metadata.count == PeerAnswer.metadataMax)
     }
 
     @Test func `A record larger than a frame is replicated`() async throws {
