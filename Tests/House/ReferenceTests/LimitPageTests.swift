@@ -44,7 +44,7 @@ struct LimitPageTests {
             Limit("State", bytes: TypedInstance<Empty>.stateBytesMax),
             Limit("Output of an action", bytes: RecordedValue.bytesMax),
             Limit("Levels of nested arrays and objects in a value", JSONScanner.valueDepthMax),
-            Limit("All changes of one turn", bytes: LiveActor.turnBytesMax),
+            Limit("All changes of one turn", bytes: RecordAdmission.turnBytesMax),
             Limit(
                 "Duration of a turn, or of run code between two operations", options.turnTimeout,
                 "ActorOptions.turnTimeout"),

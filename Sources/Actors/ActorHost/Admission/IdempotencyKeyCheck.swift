@@ -29,7 +29,7 @@ extension ActorRequest {
         return .key(key)
     }
 
-    /// Covers everything that determines the effect of the request. Timeouts do not, and may differ in a retry.
+    /// Covers everything that determines the effect of the request. Timeouts may differ in a retry.
     var fingerprint: RequestFingerprint {
         let (names, body): ([String], Payload?) =
             switch operation {
