@@ -66,12 +66,12 @@ public struct MailboxCore: Sendable {
     /// - Returns: nil if the queue holds `capacity` messages.
     public mutating func enqueue(
         _ body: [UInt8], to queue: String, capacity: Int, at time: UInt64, requester: [UInt8]?,
-        visibleAt: UInt64 = 0, priority: UInt8 = 0
+        visibleAt: UInt64 = 0, priority: UInt8 = 0, keyHash: UInt64 = 0
     ) -> QueuedMessage? {
         guard count(in: queue) < capacity else { return nil }
         let message = QueuedMessage(
             number: nextNumber, queue: queue, body: body, enqueuedAt: time, requester: requester,
-            visibleAt: visibleAt, priority: priority)
+            visibleAt: visibleAt, priority: priority, keyHash: keyHash)
         nextNumber += 1
         queues[queue, default: Queue()].insert(message)
         return message

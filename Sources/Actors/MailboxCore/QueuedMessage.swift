@@ -3,8 +3,8 @@ import ByteCoding
 /// A message that waits in a queue of an actor.
 public struct QueuedMessage: Hashable, Sendable {
     /// Version 1 has neither time, priority nor delivery; a message that needs none of them is still written
-    /// so.
-    public static let version: UInt8 = 2
+    /// so. Version 3 adds the hash of the sender's key.
+    public static let version: UInt8 = 3
 
     /// Its place in the order of arrival over all queues of the actor; its identifier in storage.
     public var number: UInt64
@@ -20,11 +20,14 @@ public struct QueuedMessage: Hashable, Sendable {
     public var priority: UInt8
     /// 1 for the first time that it is taken.
     public var delivery: UInt64
+    /// A hash of the deduplication or idempotency key under which it was sent; 0 if there was none.
+    public var keyHash: UInt64
 
     public init(
         number: UInt64, queue: String, body: [UInt8], enqueuedAt: UInt64, requester: [UInt8]?,
-        visibleAt: UInt64 = 0, priority: UInt8 = 0, delivery: UInt64 = 1
+        visibleAt: UInt64 = 0, priority: UInt8 = 0, delivery: UInt64 = 1, keyHash: UInt64 = 0
     ) {
+        self.keyHash = keyHash
         self.number = number
         self.queue = queue
         self.body = body
@@ -44,17 +47,19 @@ public struct QueuedMessage: Hashable, Sendable {
 
     public func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + 48)
-        writer.byte(isPlain ? 1 : Self.version)
+        let version: UInt8 = keyHash != 0 ? 3 : isPlain ? 1 : 2
+        writer.byte(version)
         writer.varint(number)
         writer.string(queue)
         writer.blob(body)
         writer.varint(enqueuedAt)
         writer.optional(requester) { $0.blob($1) }
-        if !isPlain {
+        if version > 1 {
             writer.varint(visibleAt)
             writer.byte(priority)
             writer.varint(delivery)
         }
+        if version > 2 { writer.fixed(keyHash) }
         return writer.bytes
     }
 
@@ -76,6 +81,7 @@ public struct QueuedMessage: Hashable, Sendable {
             message.priority = try reader.byte()
             message.delivery = try reader.varint()
         }
+        if version > 2 { message.keyHash = try reader.fixed() }
         try reader.finish()
         return message
     }

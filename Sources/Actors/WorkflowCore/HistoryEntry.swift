@@ -33,11 +33,14 @@ public struct TakenMessage: Hashable, Sendable {
     public var priority: UInt8
     /// 1 for the first time that it is taken.
     public var delivery: UInt64
+    /// A hash of the key under which it was sent; 0 if there was none.
+    public var keyHash: UInt64
 
     public init(
         number: UInt64, queue: String, body: [UInt8], requester: [UInt8]?, priority: UInt8 = 0,
-        delivery: UInt64 = 1
+        delivery: UInt64 = 1, keyHash: UInt64 = 0
     ) {
+        self.keyHash = keyHash
         self.number = number
         self.queue = queue
         self.body = body
@@ -433,6 +436,7 @@ extension TakenMessage {
         guard version > 1 else { return }
         writer.byte(priority)
         writer.varint(delivery)
+        if version > 8 { writer.varint(keyHash) }
     }
 
     fileprivate static func read(
@@ -447,6 +451,7 @@ extension TakenMessage {
             message.priority = try reader.byte()
             message.delivery = try reader.varint()
         }
+        if version > 8 { message.keyHash = try reader.varint() }
         return message
     }
 }

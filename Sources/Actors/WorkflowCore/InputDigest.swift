@@ -38,7 +38,8 @@ extension WorkflowCore {
     /// Adds messages to the digest of the branch that is about to record them.
     public mutating func digest(_ messages: [TakenMessage], at node: Node) {
         let digest = messages.reduce(inputDigest(in: branch(of: node))) { digest, message in
-            digest.adding(Array(message.queue.utf8)).adding(message.body)
+            digest.adding(InputDigest(rawValue: message.keyHash).bytes + message.queue.utf8).adding(
+                message.body)
         }
         setInputDigest(digest, at: node.index)
     }

@@ -1,5 +1,6 @@
 import ActorHost
 import Apus
+import ClientProtocol
 import Testing
 import WorkflowTrials
 
@@ -20,12 +21,13 @@ struct StepKeyTests {
     }
 
     private func effects(
-        input: Int = 0, _ orders: [String], _ way: Trial<Lab>.Way = .live
+        input: Int = 0, _ orders: [String], key: String? = nil, _ way: Trial<Lab>.Way = .live
     ) async throws -> [String] {
         try await Trial { Lab($0, Self.checkout) }.run(way) { node -> [String] in
             try await node.create("lab", "a", input: #"{"start":\#(input)}"#)
             for (index, order) in orders.enumerated() {
-                try await node.send("lab", "a", "jobs", "\"\(order)\"")
+                _ = try await node.perform(
+                    "lab", "a", .send(queue: "jobs", body: Payload("\"\(order)\"")), as: key.map { .key($0) })
                 try await node.until("the charge") {
                     try await node.end() == "waiting" && node.effects.distinctNames.count == index + 2
                 }
@@ -54,5 +56,8 @@ struct StepKeyTests {
         #expect(before.prefix(3) == after.prefix(3))
         #expect(Set(before.suffix(2)).isDisjoint(with: after))
         #expect(Set(try await effects(input: 1, ["A", "B"])).isDisjoint(with: before))
+        let keyed = try await effects(["A"], key: "one")
+        #expect(try await effects(["A"], key: "one", .hibernatedAtEveryWait) == keyed)
+        #expect(Set(try await effects(["A"], key: "two").suffix(2)).isDisjoint(with: keyed))
     }
 }

@@ -97,8 +97,8 @@ struct MailboxCoreTests {
             }
             #expect(throws: WireError.self) { try QueuedMessage.decode(bytes + [0]) }
         }
-        #expect(throws: WireError.version(what: "queued message", found: 3, newest: 2)) {
-            try QueuedMessage.decode([3])
+        #expect(throws: WireError.version(what: "queued message", found: 4, newest: 3)) {
+            try QueuedMessage.decode([4])
         }
     }
 

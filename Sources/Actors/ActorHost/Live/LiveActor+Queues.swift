@@ -25,7 +25,8 @@ extension LiveActor {
             queue: queue, body: body.bytes, rules: rules,
             delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options)
         let identity = request.request.identityInActor
-        guard let message = enqueue(outgoing, requester: waits ? identity?.encoded : nil) else {
+        guard let message = enqueue(outgoing, requester: waits ? identity?.encoded : nil, identity: identity)
+        else {
             return refuseFull(.queueFull(queue, capacity: rules.capacity), request)
         }
         let accepted = ActorReply.accepted(message.number)

@@ -139,7 +139,7 @@ extension LiveActor {
             number: message.number, queue: message.queue, body: message.body, enqueuedAt: now.rawValue,
             requester: message.requester,
             visibleAt: visibility > .zero ? (now + visibility).rawValue : 0, priority: message.priority,
-            delivery: delivery)
+            delivery: delivery, keyHash: message.keyHash)
         mailbox.restore(queued)
         return .put(.message, id: TurnOperation.itemID(queued.number), queued.encoded())
     }

@@ -188,12 +188,18 @@ extension LiveActor {
     }
 
     /// Puts a message into the mailbox; nil if the queue is full.
-    func enqueue(_ message: OutgoingMessage, requester: [UInt8]?) -> QueuedMessage? {
+    /// - Parameter identity: that of the request which sent it. A key distinguishes messages with equal bodies.
+    func enqueue(
+        _ message: OutgoingMessage, requester: [UInt8]?, identity: RequestIdentityID? = nil
+    ) -> QueuedMessage? {
+        var key = message.options.deduplicationKey
+        if case .key(let idempotencyKey) = identity { key = idempotencyKey }
+        if shard.store.formatVersion < .v3 { key = nil }
         mailbox.reserve(through: reservedNumber)
         return mailbox.enqueue(
             message.body, to: message.queue, capacity: message.rules.capacity, at: now.rawValue,
             requester: requester, visibleAt: message.delay > .zero ? (now + message.delay).rawValue : 0,
-            priority: message.options.priority)
+            priority: message.options.priority, keyHash: key.map { XXH64.hash(Array($0.utf8)) } ?? 0)
     }
 
     /// The record of the actor's end is on its way: whoever waits is told, and its key is free when the
