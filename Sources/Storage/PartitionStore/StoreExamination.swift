@@ -17,6 +17,8 @@ package struct StoreExamination: Sendable {
     package private(set) var restores = false
     /// Tables from another node were on their way; the next start goes on with them.
     package private(set) var isInterrupted = false
+    /// A newer release wrote part of the directory, so this program cannot judge it.
+    package private(set) var hasNewerFormat = false
     /// A sentence for each thing that is not as it should be.
     package private(set) var faults: [String] = []
 
@@ -46,6 +48,7 @@ package struct StoreExamination: Sendable {
         let incoming = try DurableFile.names(in: directory + "/incoming")
         isInterrupted = incoming.contains { !$0.hasSuffix(".new") }
         guard let identity else {
+            guard faults.isEmpty else { return }
             try note { (found) throws(StoreError) in
                 if try PartitionStore.holdsRecords(in: directory), !found.restores {
                     throw .damaged(what: directory, detail: "the identity file is missing")
@@ -60,7 +63,7 @@ package struct StoreExamination: Sendable {
             }
         }
         // Then the journal is ahead of tables that the next start puts into place.
-        guard !isInterrupted else { return }
+        guard !isInterrupted, !hasNewerFormat else { return }
         try note { (found) throws(StoreError) in try found.examineJournal(identity, applied) }
     }
 
@@ -69,7 +72,8 @@ package struct StoreExamination: Sendable {
         do { try body(&self) } catch {
             switch error {
             case .io, .full, .readOnly, .closed, .locked: throw error
-            case .damaged, .newerFormat, .unknownFormat, .configuration: break
+            case .newerFormat, .unknownFormat: hasNewerFormat = true
+            case .damaged, .configuration: break
             }
             // People look for what is there, not for its copy.
             faults.append(error.description.replacingOccurrences(of: scratch, with: directory + "/lanes/0"))

@@ -138,10 +138,18 @@ struct FormatVersionTests {
         let what = "partition 0 (\(tables))"
         let expected = StoreError.newerFormat(what: what, found: 4, newest: 3)
         #expect(throws: expected) { try open() }
-        #expect(try StoreExamination(of: scratch.sub("data")).faults.first == expected.description)
+        #expect(try StoreExamination(of: scratch.sub("data")).faults == [expected.description])
         #expect(throws: StoreError.newerFormat(what: tables, found: 4, newest: 3)) {
             try RestoredTables.check(tables, position: LogPosition(rawValue: 1), hash: 0)
         }
+    }
+
+    @Test func `An examination does not call a directory of a newer release damaged`() throws {
+        try append(creation("a"))
+        try "apus-store 4\n".write(toFile: scratch.sub("data/identity"), atomically: true, encoding: .utf8)
+        let found = try StoreExamination(of: scratch.sub("data"))
+        let expected = StoreError.newerFormat(what: "the identity file", found: 4, newest: 3)
+        #expect(found.hasNewerFormat && found.faults == [expected.description])
     }
 
     @Test(arguments: [ItemSpace.message, .schedule])

@@ -36,7 +36,7 @@ struct BackupManifest: Codable, Sendable {
     func accessBook() throws(OperatorFailure) -> AccessBook? {
         guard let accessTokens else { return nil }
         do { return try AccessBook.decode(Array(accessTokens)) } catch {
-            throw .ended("the backup's access tokens are corrupt: \(error)")
+            throw .ended("cannot read the backup's access tokens: \(error)")
         }
     }
 

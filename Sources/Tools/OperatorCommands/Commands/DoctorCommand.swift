@@ -22,6 +22,9 @@ struct DoctorCommand: ParsableCommand {
     }
 
     static func lines(_ found: StoreExamination) -> [String] {
+        guard !found.hasNewerFormat else {
+            return found.faults + ["Check this directory with the `apus` tool of the release that wrote it."]
+        }
         guard let identity = found.identity else {
             guard found.faults.isEmpty else {
                 return found.faults + ["Keep this directory, and start the node with an empty one."]
