@@ -23,16 +23,21 @@ struct ProductTests {
         var (seed, lines, reported) = (firstSeed, 0, Set<String>())
         repeat {
             let script = try Script(seed: seed, nodes: nodes, only: features)
+            seed += 1
+            // An operation on the largest values takes about 30 seconds in a debug build.
+            if minutes == nil, chosenSeed == nil, !script.hasReferenceRun, deadline - .now < .seconds(30) {
+                continue
+            }
             if let finding = try await ScriptRunner.run(script) {
                 if reported.insert(finding.violation.invariant).inserted {
                     let shrunk = try await ScriptRunner.shrink(finding, until: .now + .seconds(shrinkSeconds))
-                    Issue.record("\(shrunk)\nTo repeat: make test-product SEED=\(seed) NODES=\(nodes)")
+                    Issue.record("\(shrunk)\nTo repeat: make test-product SEED=\(script.seed) NODES=\(nodes)")
                 } else {
-                    print("Seed \(seed) also violates: \(finding.violation)")
+                    print("Seed \(script.seed) also violates: \(finding.violation)")
                 }
             }
+            fflush(nil)
             lines += script.lines.count
-            seed += 1
         } while .now < deadline
         print("Ran seeds \(firstSeed) to \(seed - 1) on \(nodes) node(s): \(lines) operations")
     }

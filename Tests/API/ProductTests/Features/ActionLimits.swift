@@ -30,8 +30,7 @@ struct ActionLimits: Feature {
             response.isSuccess || isAbove, "a value below a limit is accepted", "\(limit): \(response)")
         try verify(response.status < 500, "a value above a limit gets a typed error", "\(limit): \(response)")
         if response.isSuccess { expected.append(id) }
-        await actor.deployment.crash(actor.deployment.nodes)
-        try await actor.deployment.start(actor.deployment.nodes)
+        try await actor.deployment.crashAndRestart()
         _ = try await actor.call(Self.self, .cleanUp)
     }
 

@@ -21,6 +21,8 @@ struct Backups: Feature {
 
     static var targets: [String] { [ActorKeys.deployment] }
 
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
     static func randomOperation(_ dice: inout Dice) -> Operation {
         if dice.oneIn(40) { return .pruneFromOtherCluster }
         let actor = Operation.restoreActor(dice.number(0...11))

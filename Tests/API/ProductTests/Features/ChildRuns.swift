@@ -19,6 +19,8 @@ struct ChildRuns: Feature {
 
     static func opening(_ dice: inout Dice) -> [Operation] { [.start(dice.id())] }
 
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
     static func randomOperation(_ dice: inout Dice) -> Operation {
         dice.oneIn(2) ? .start(dice.id()) : .finishChild
     }

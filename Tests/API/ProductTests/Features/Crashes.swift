@@ -33,8 +33,7 @@ struct Crashes: Feature {
             try await deployment.awaitReplicas()
             await deployment.crash([node])
         case .crashAll, .failOver:
-            await deployment.crash(deployment.nodes)
-            try await deployment.start(deployment.nodes)
+            try await deployment.crashAndRestart()
         case .restartGracefully(let node):
             try await deployment.start(deployment.nodes)
             try await deployment.awaitReplicas()

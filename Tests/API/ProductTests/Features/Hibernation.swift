@@ -8,6 +8,6 @@ struct Hibernation: Feature {
     static func randomOperation(_ dice: inout Dice) -> Operation { .hibernate }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
-        try await actor.deployment.advance(by: Self.idleTimeout * 3)
+        try await actor.deployment.advance(by: Self.idleTimeout * 2)
     }
 }

@@ -1,9 +1,14 @@
 import Apus
+import NIOHTTP1
 
 /// Repeated and reused idempotency keys. A retry has no second effect; another request under a known key gets
 /// 422 and has no effect.
 struct IdempotencyKeys: Feature {
-    enum Route: String, Codable, CaseIterable { case action, asyncAction, queue }
+    enum Route: String, Codable, CaseIterable {
+        case action, asyncAction, queue
+        /// The same request as `action`, from a caller with another token name.
+        case otherCaller
+    }
 
     enum Operation: Codable {
         /// `key` is an index into `keys`.
@@ -17,6 +22,8 @@ struct IdempotencyKeys: Feature {
     private var known: [Int: String] = [:]
     private var expected: [Int] = []
 
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let route: Route = dice.oneIn(2) ? .action : dice.pick(Route.allCases)
         return .request(key: dice.number(0...2), route: route, value: dice.oneIn(4) ? 2 : 1)
@@ -26,21 +33,28 @@ struct IdempotencyKeys: Feature {
         guard case .request(let key, let route, let value) = operation, actor.acceptsActions,
             route != .queue || !actor.hasEnded
         else { return }
-        let call = try Call(Self.self, operation).json
+        let call = try Call(Self.self, .request(key: key, route: .action, value: value)).json
         let (path, body) =
             switch route {
-            case .action: ("actions/perform", call)
+            case .action, .otherCaller: ("actions/perform", call)
             case .asyncAction: ("actions/performAsync", call)
             case .queue: ("queues/texts", #"{"body":"\#(value)"}"#)
             }
-        let response = try await actor.post(path, body, idempotencyKey: Self.keys[key])
+        var token = Deployment.operatorToken
+        if route == .otherCaller {
+            // Each request renews the token, which must not change the caller's identity.
+            _ = try await actor.world.send(.DELETE, "/access/shop")
+            token = try await actor.world.createToken(#"{"may":["call"],"name":"shop"}"#).secret
+        }
+        let response = try await actor.world.send(
+            .POST, "\(actor.path)/\(path)", body, idempotencyKey: Self.keys[key], token: token)
         guard let first = known[key] else {
             try verify(response.isSuccess, "a request under a new key is performed", "\(response)")
-            known[key] = path + body
+            known[key] = body + route.rawValue
             if route != .queue { expected.append(10 * key + value) }
             return
         }
-        if first == path + body {
+        if first == body + route.rawValue {
             try verify(response.isSuccess, "a retry gets the recorded response", "\(response)")
         } else {
             try verify(response.status == 422, "another request under a known key gets 422", "\(response)")

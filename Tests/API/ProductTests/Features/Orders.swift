@@ -14,27 +14,33 @@ struct Orders: Feature {
 
     enum Operation: Codable {
         case place(Int, payment: Payment)
+        /// Restarts the run with another input, or creates it.
+        case replace(Int, payment: Payment)
         /// Ends a race, or decides whether the order completes or fails.
         case signal(approved: Bool)
     }
 
     static var targets: [String] { [ActorKeys.order] }
 
-    static func opening(_ dice: inout Dice) -> [Operation] { [newOrder(&dice)] }
-
-    static func randomOperation(_ dice: inout Dice) -> Operation {
-        dice.oneIn(2) ? newOrder(&dice) : .signal(approved: dice.oneIn(2))
+    static func opening(_ dice: inout Dice) -> [Operation] {
+        [.place(dice.id(), payment: dice.pick(Payment.allCases))]
     }
 
-    private static func newOrder(_ dice: inout Dice) -> Operation {
-        .place(dice.id(), payment: dice.pick([.plain, .withResult, .racing, .racing, .unstorable]))
+    static func needsCurrentFormat(_ operation: Operation) -> Bool {
+        if case .replace = operation { true } else { false }
+    }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        guard dice.oneIn(2) else { return .signal(approved: dice.oneIn(2)) }
+        return .replace(dice.id(), payment: dice.pick(Payment.allCases))
     }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
         switch operation {
-        case .place:
-            guard actor.exists else { return try await actor.create(Self.self, operation) }
-            let input = try Call(Self.self, operation).json
+        case .place(let id, let payment), .replace(let id, let payment):
+            let order = Operation.place(id, payment: payment)
+            guard actor.exists else { return try await actor.create(Self.self, order) }
+            let input = try Call(Self.self, order).json
             try await actor.command("restart", #"{"input":\#(input)}"#, event: .restarted)
         case .signal(let approved): try await actor.enqueue("signals", "\(approved)")
         }

@@ -39,8 +39,7 @@ struct RunLimits: Feature {
             try await rewindMessages(isAbove ? 290 : 100, actor)
         }
         try await deployment.settle()
-        await deployment.crash(deployment.nodes)
-        try await deployment.start(deployment.nodes)
+        try await deployment.crashAndRestart()
         try await refresh(actor)
         if isAbove, actor.status == "stalled", limit != .endedChildren, limit != .rewoundMessages {
             deployment.services.set(.normal, for: Self.oversized)

@@ -1,5 +1,4 @@
 import NIOHTTP1
-import OperatorCommands
 
 /// Access tokens, which must survive restarts and restores.
 struct Tokens: Feature {
@@ -13,11 +12,7 @@ struct Tokens: Feature {
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         if operation == .create, valid.count < 2 {
-            let response = try await actor.world.send(.POST, "/access", #"{"may":["read"]}"#)
-            guard let id = response.body["id"]?.string, let secret = response.body["token"]?.string else {
-                throw Violation("a token can be created", "\(response)")
-            }
-            valid.append((id, secret))
+            valid.append(try await actor.world.createToken(#"{"may":["read"]}"#))
         } else if operation == .revokeOldest, !valid.isEmpty {
             let response = try await actor.world.send(.DELETE, "/access/\(valid.removeFirst().id)")
             try verify(response.isSuccess, "a token can be revoked", "\(response)")

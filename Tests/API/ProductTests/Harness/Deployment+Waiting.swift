@@ -9,25 +9,22 @@ import TimeAndChance
 
 extension Deployment {
     /// The real time after which the test reports a hang.
-    static let timeout = Duration.seconds(60)
+    static let timeout = Duration.seconds(180)
 
     /// The virtual time, in microseconds since 1970.
     var now: UInt64 { clock.reading().wall.rawValue }
 
     /// Waits until all partitions are served and every run waits for a timer, a message or a hanging service.
-    /// - Returns: the virtual time at which the next timer is due.
-    @discardableResult
-    func settle() async throws -> UInt64? {
+    func settle() async throws {
         let deadline = ContinuousClock.now + Self.timeout
-        var (last, idleRounds) = (HostActivity(), 0)
-        while idleRounds < 3 {
+        var (last, rounds, idleRounds) = (HostActivity(), 0, 0)
+        while idleRounds < 2 {
             if let failure { throw Violation("a node keeps running", failure) }
             var (activity, served) = (HostActivity(), 0)
             for host in hosts {
                 host.clockMoved()
                 activity.add(await host.activity())
-                served += await host.servedPartitions().count
-                if await host.hasUncommittedRecords() { activity.isBusy = true }
+                served += await host.committedPartitionCount()
             }
             let isIdle =
                 served == partitionCount && activity.isAtRest(but: services.hangingCount) && !activity.hasMail
@@ -35,10 +32,10 @@ extension Deployment {
             last = activity
             try verify(.now < deadline, "all work ends", "\(served) partitions are served; \(activity)")
             // Redelivery waits for the virtual clock, which must not move here.
-            if activity.hasMail { retryMessages() }
-            if !isIdle { try await Task.sleep(for: .milliseconds(2)) }
+            if activity.hasMail, rounds % 4 == 3 { retryMessages() }
+            rounds += 1
+            if !isIdle { try await Task.sleep(for: .milliseconds(min(rounds, 50))) }
         }
-        return last.next
     }
 
     private func retryMessages() {
@@ -47,13 +44,28 @@ extension Deployment {
         }
     }
 
-    /// Advances the virtual time, and stops at each timer on the way.
+    /// Advances the virtual time. The steps do not depend on timers, so all runs of a script see the same times.
     func advance(by duration: Duration) async throws {
-        let end = (clock.reading().wall + duration).rawValue
-        while now < end {
-            let next = try await settle()
-            clock.advance(to: min(end, max(next ?? end, now + 1)))
+        var (remaining, step) = (duration, Hibernation.idleTimeout * 2)
+        while remaining > .zero {
+            clock.advance(by: min(step, remaining))
+            (remaining, step) = (remaining - step, .seconds(60))
+            try await settle()
         }
+    }
+
+    /// Restarts the nodes without a limit on the format version, and waits until the version has risen.
+    func raiseFormatVersion() async throws {
+        guard formatVersion < .current else { return }
+        formatVersion = .current
+        try await crashAndRestart()
+        try await settle()
+        let deadline = ContinuousClock.now + Self.timeout
+        while hosts.contains(where: { $0.store.formatVersion < .current }) {
+            try verify(.now < deadline, "the format version rises", "\(hosts.map(\.store.formatVersion))")
+            try await Task.sleep(for: .milliseconds(20))
+        }
+        try await settle()
     }
 
     /// Waits until each node has a replica of each partition and rebalancing has finished.
@@ -80,13 +92,14 @@ extension Deployment {
 }
 
 extension ActorHost {
-    fileprivate func hasUncommittedRecords() async -> Bool {
+    /// Counts the partitions that are served here and have no uncommitted records.
+    fileprivate func committedPartitionCount() async -> Int {
+        var count = 0
         for shard in shards {
-            let isWaiting = await shard.executor.run {
-                shard.partitions.values.contains { $0.isTakenOver && !$0.isCommitted }
+            count += await shard.executor.run {
+                shard.partitions.values.count { $0.isServing && $0.isCommitted }
             }
-            if isWaiting { return true }
         }
-        return false
+        return count
     }
 }

@@ -4,6 +4,7 @@ import ClientGateway
 import ClientProtocol
 import ClusterMembership
 import Foundation
+import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport
@@ -35,6 +36,11 @@ final class Deployment {
     let services = MockServices()
     /// The release of the program that nodes run from their next start.
     var release = 1
+    /// The number of migrations that deploys have added to the program.
+    var addedMigrations = 0
+    var formatVersion = FormatVersion.current
+    /// Whether small database changes already span several records.
+    var splitsDatabaseChanges = false
     private let folder: String
     private let idleTimeout: Duration
     private let failures = FailureLog()
@@ -108,12 +114,14 @@ final class Deployment {
     }
 
     private func launch(_ slot: Slot, _ client: ServiceClient) async throws -> Process {
-        let settings = HostSettings(shards: 2, idleOverride: idleTimeout, stopPatience: .zero)
+        var settings = HostSettings(shards: 2, idleOverride: idleTimeout, stopPatience: .zero)
+        if splitsDatabaseChanges { settings.stagedPagesPerRecord = 1 }
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock
+        configuration.formatVersion = formatVersion
         try configuration.gateway.access.require(operatorToken: Self.operatorToken)
-        let program = Program(services: client, release: release)
+        let program = Program(services: client, release: release, addedMigrations: addedMigrations)
         let logger =
             ProcessInfo.processInfo.environment["APUS_PRODUCT_LOG"] == nil
             ? Logger(label: "node") { _ in SwiftLogNoOpLogHandler() } : Logger(label: "node \(slot.port)")
@@ -142,6 +150,11 @@ final class Deployment {
             case .member(let node): await node.abandon()
             }
         }
+    }
+
+    func crashAndRestart() async throws {
+        await crash(nodes)
+        try await start(nodes)
     }
 
     /// Stops a node gracefully.

@@ -22,6 +22,8 @@ protocol Feature: Sendable {
     static func opening(_ dice: inout Dice) -> [Operation]
     /// Operations at the end of a script, for each target. They unblock pending work and read results.
     static var closing: [Operation] { get }
+    /// Whether the operation keeps its invariants only under the current format version.
+    static func needsCurrentFormat(_ operation: Operation) -> Bool
 
     // MARK: Model
 
@@ -53,6 +55,7 @@ extension Feature {
     static var usage: FeatureUsage { .common }
     static func opening(_ dice: inout Dice) -> [Operation] { [] }
     static var closing: [Operation] { [] }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { usage == .expensive }
 
     mutating func check(_ actor: TestActor) async throws {}
     mutating func handle(_ event: ActorEvent, _ actor: TestActor) {

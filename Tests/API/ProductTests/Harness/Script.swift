@@ -18,6 +18,7 @@ struct Script: CustomStringConvertible {
         }
     }
 
+    let seed: UInt64
     var nodes: Int
     let actors: [String]
     var lines: [Line] = []
@@ -26,6 +27,7 @@ struct Script: CustomStringConvertible {
     /// - Parameter only: the names of the features to use in place of a random subset.
     init(seed: UInt64, nodes: Int, only: [String]? = nil) throws {
         var dice = Dice(seed: seed)
+        self.seed = seed
         self.nodes = nodes
         let groups =
             ActorKeys.workers.map { [$0] } + [[ActorKeys.order], [ActorKeys.parent, ActorKeys.child]]

@@ -68,6 +68,7 @@ struct ScriptRunner {
         let deployment = try Deployment(
             nodes: isReference ? 1 : script.nodes,
             idleTimeout: isReference ? .seconds(86_400) : Hibernation.idleTimeout)
+        deployment.splitsDatabaseChanges = !isReference
         world = World(deployment, isReference: isReference)
     }
 
@@ -77,7 +78,6 @@ struct ScriptRunner {
             try await world.deployment.bootstrap()
             try await world.deployment.settle()
             for line in script.lines {
-                world.beginLine()
                 try await perform(line.feature, line)
                 observations.append(try await check(after: line))
             }
@@ -92,10 +92,13 @@ struct ScriptRunner {
     }
 
     private func perform<F: Feature>(_ type: F.Type, _ line: Script.Line) async throws {
+        let operation = try line.call.decoded(for: type)
+        if F.needsCurrentFormat(operation) { try await world.deployment.raiseFormatVersion() }
+        world.beginLine()
         guard let index = Features.all.firstIndex(where: { $0 == type }),
             var feature = world.models[line.target]?.features[index] as? F
         else { throw Violation("the feature is listed in Features.all", F.name) }
-        try await feature.perform(line.call.decoded(for: type), on: world.actor(line.target))
+        try await feature.perform(operation, on: world.actor(line.target))
         world.models[line.target]?.features[index] = feature
     }
 

@@ -5,8 +5,10 @@ import Foundation
 struct Program: Registry {
     let subject: Subject
 
-    init() { self.init(services: MockServices().connect(), release: 1) }
-    init(services: ServiceClient, release: Int) { subject = Subject(services: services, release: release) }
+    init() { self.init(services: MockServices().connect(), release: 1, addedMigrations: 0) }
+    init(services: ServiceClient, release: Int, addedMigrations: Int) {
+        subject = Subject(services: services, release: release, addedMigrations: addedMigrations)
+    }
 }
 
 /// The only actor kind of the test. It dispatches actions, jobs and runs to the features' code.
@@ -38,8 +40,13 @@ struct Subject: DurableActor {
     let services: ServiceClient
     /// Release 2 adds an operation in the middle of the workers' loop.
     let release: Int
-    let options = ActorOptions(retainedIterations: 200)
-    var migrations: [SQL] { Features.all.flatMap { $0.migrations } }
+    let addedMigrations: Int
+    /// A debug build needs many seconds to encode the largest values.
+    let options = ActorOptions(retainedIterations: 200, turnTimeout: .minutes(10))
+    var migrations: [SQL] {
+        let initial: [SQL] = Features.all.flatMap { $0.migrations }
+        return initial + [SQL](repeating: Migrations.addition, count: addedMigrations)
+    }
 
     func onWake(_ turn: inout Turn<Self>) throws {
         for feature in Features.all { try feature.wake(&turn) }

@@ -104,6 +104,21 @@ final class World {
         }
     }
 
+    /// Creates an access token, and waits until all running nodes accept it.
+    func createToken(_ grant: String) async throws -> (id: String, secret: String) {
+        let response = try await send(.POST, "/access", grant)
+        guard let id = response.body["id"]?.string, let secret = response.body["token"]?.string else {
+            throw Violation("a token can be created", "\(response)")
+        }
+        let deadline = ContinuousClock.now + Deployment.timeout
+        var accepted = 0
+        while accepted < deployment.ports.count {
+            try verify(.now < deadline, "all nodes accept a new token", id)
+            accepted = try await get(actor("absent").path, token: secret).status == 401 ? 0 : accepted + 1
+        }
+        return (id, secret)
+    }
+
     /// Requests go to the running nodes in turn.
     private func nextCaller(_ token: String) -> HTTPCaller {
         requestCount += 1
