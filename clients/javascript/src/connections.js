@@ -1,9 +1,11 @@
 import { Atlas } from "./atlas.js"
+import { ApusError, clientError } from "./errors.js"
 import { Link } from "./link.js"
 import { Places } from "./places.js"
 import { whyRefused } from "./refusal.js"
 
 /** @typedef {import("./places.js").Place} Place */
+/** @typedef {() => string | undefined | PromiseLike<string | undefined>} TokenSource */
 
 /**
  * What the client needs of its surroundings; tests have their own.
@@ -13,7 +15,7 @@ import { whyRefused } from "./refusal.js"
  * @property {() => number} random from 0 to 1
  * @property {any} WebSocket a class as browsers have it
  * @property {any} fetch
- * @property {() => string | undefined} [getToken] what lets the client in, at each connection
+ * @property {TokenSource} [getToken] what lets the client in, at each connection
  */
 
 /** @typedef {import("../types/index.js").Status} Status */
@@ -247,8 +249,38 @@ export class Connections {
 
   /** @param {Link} link @param {any} frame */
   heard(link, frame) {
-    if (link.question !== undefined && frame.id === link.question) this.atlas.answered(link, frame)
+    const isMap = link.question !== undefined && frame.id === link.question
+    const error = frame.type === "error" ? ApusError.from(frame.error) : undefined
+    // Later on, such an error for a request can only come from the actor's own `authorize`.
+    if (error?.is("access", "unauthenticated") && (isMap || !link.isAuthenticated)) {
+      return this.#tokenRejected(link, error)
+    }
+    link.isAuthenticated = true
+    if (isMap) this.atlas.answered(link, frame)
     else this.dispatcher?.received(link, frame)
+  }
+
+  /**
+   * A token that has expired is replaced by reconnecting. A rejected new token is final until `connect()`.
+   * @param {Link} link
+   * @param {ApusError} error
+   */
+  #tokenRejected(link, error) {
+    // A new token reaches the nodes of a cluster one after another.
+    if (link.isAuthenticated || this.usable.some(other => other.isAuthenticated)) {
+      this.places.failed(link.place, link.isAuthenticated)
+      return this.drop(link)
+    }
+    this.error = error
+    this.places.deny(error)
+    this.#deny(error)
+    this.#dropAll()
+  }
+
+  /** @param {Link} _link @param {unknown} cause */
+  tokenFailed(_link, cause) {
+    const reason = cause instanceof Error ? cause.message : String(cause)
+    this.error = clientError("token_failed", `the token function failed: ${reason}`)
   }
 
   /** @param {Link} link */

@@ -3,7 +3,7 @@
  *
  * A node's own errors have the groups of docs/reference/protocol.md, such as `user` for what an actor's code has
  * thrown. The group `client` says that there is no answer: `timed_out`, `closed`, `denied`,
- * `unreachable`, `no_websocket`, `busy`.
+ * `unreachable`, `no_websocket`, `token_failed`, `busy`.
  */
 export class ApusError extends Error {
   /**

@@ -11,6 +11,7 @@ export const versionOfMaps = 2
  * @property {(link: Link, version: number) => void} greeted the node has said welcome
  * @property {(link: Link, frame: any) => void} heard
  * @property {(link: Link) => void} lost it has ended, or could not be made
+ * @property {(link: Link, cause: unknown) => void} tokenFailed the token function has thrown
  * @property {(link: Link) => number} silence how long it may say nothing, in milliseconds
  * @property {(link: Link) => boolean} dropIfSpare ends it if nobody would miss it
  */
@@ -29,6 +30,8 @@ export class Link {
   node
   /** The question for the map that is under way. @type {number | undefined} */
   question
+  /** Whether the node has accepted the token that this connection presented. */
+  isAuthenticated = false
   /** Whether the socket has ever been open. */
   wasOpen = false
   /** Whether it has been of use: the next attempt at its place is a first one then. */
@@ -51,7 +54,7 @@ export class Link {
    * @param {import("./places.js").Place} place
    * @param {string} session
    * @param {{ WebSocket: any, clock: import("./clock.js").Clock, settings: import("./settings.js").Settings,
-   *   getToken?: () => string | undefined }} world
+   *   getToken?: import("./connections.js").TokenSource }} world
    * @param {LinkOwner} owner
    */
   constructor(place, session, { WebSocket, clock, settings, getToken }, owner) {
@@ -74,14 +77,33 @@ export class Link {
     }
     this.#socket.onopen = () => {
       this.wasOpen = true
-      const token = getToken?.()
-      const proof = token ? `,"token":${JSON.stringify(token)}` : ""
-      this.send(`{"type":"hello","version":${version},"session":"${session}"${proof}}`)
+      this.#greet(session, getToken)
     }
     this.#socket.onmessage = event => this.#received(event.data)
-    this.#socket.onclose = () => this.#end()
-    // What went wrong is not told; `close` follows.
-    this.#socket.onerror = () => {}
+    // Node.js 20 and 22 report a failed connection attempt with `error` and no `close`.
+    this.#socket.onclose = this.#socket.onerror = () => this.#end()
+  }
+
+  /**
+   * Sends the first frame, as soon as the token is available.
+   * @param {string} session
+   * @param {import("./connections.js").TokenSource} [getToken]
+   * @returns {Promise<void>}
+   */
+  async #greet(session, getToken) {
+    let token
+    try {
+      token = getToken?.()
+      if (token && typeof token !== "string") token = await token
+      if (token && typeof token !== "string") throw new TypeError(`expected a string, got ${typeof token}`)
+    } catch (cause) {
+      if (this.phase === "gone") return
+      this.#owner.tokenFailed(this, cause)
+      return this.#end()
+    }
+    if (this.phase === "gone") return
+    const proof = token ? `,"token":${JSON.stringify(token)}` : ""
+    this.send(`{"type":"hello","version":${version},"session":"${session}"${proof}}`)
   }
 
   get isUsable() {

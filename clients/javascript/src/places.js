@@ -76,6 +76,11 @@ export class Places {
     for (const place of this.#all.values()) place.retryAt = 0
   }
 
+  /** Stops all attempts until `forgive`. @param {import("./errors.js").ApusError} error */
+  deny(error) {
+    for (const place of this.#all.values()) place.denial = error
+  }
+
   /** What was refused may be tried again. */
   forgive() {
     for (const place of this.#all.values()) place.denial = undefined

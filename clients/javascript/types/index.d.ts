@@ -49,10 +49,10 @@ export interface ClientOptions {
    */
   direct?: boolean
   /**
-   * What lets the client in, where the nodes ask for a token. A function is asked at each connection, so that
-   * it can give a newer one.
+   * The access token. A function is called for each connection, so it can return a renewed token. It may be
+   * `async`.
    */
-  token?: string | (() => string | undefined)
+  token?: string | (() => string | undefined | PromiseLike<string | undefined>)
   /** A class as browsers have it. Node has one from version 22 on. */
   WebSocket?: any
 }

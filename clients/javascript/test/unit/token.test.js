@@ -1,0 +1,73 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { TestWorld, settle } from "../support/world.js"
+
+const unauthenticated = { group: "access", code: "unauthenticated", message: "" }
+
+test("an async token function is awaited before the first frame", async () => {
+  const world = new TestWorld()
+  const client = world.client(undefined, { token: async () => "secret" })
+  client.connect()
+  world.last.open()
+  await settle()
+  assert.equal(world.last.take("hello").token, "secret")
+  client.close()
+})
+
+test("a token function that fails is reported and called again", async () => {
+  const world = new TestWorld()
+  const results = [() => Promise.reject(new Error("offline")), () => ({ jwt: "x" }), () => "secret"]
+  const client = world.client(undefined, { token: () => results.shift()() })
+  client.connect()
+  for (const reason of [/offline/, /expected a string/]) {
+    (await world.attempt()).open()
+    await settle()
+    assert.equal(client.error.code, "token_failed")
+    assert.match(client.error.message, reason)
+  }
+  assert.equal((await world.attempt()).welcome().token, "secret")
+  assert.deepEqual([client.status, client.error], ["connected", undefined])
+  client.close()
+})
+
+for (const first of ["map", "call", "subscribe"]) {
+  test(`a token that is rejected in the response to ${first} denies the client until connect()`, async () => {
+    const world = new TestWorld()
+    let token = "expired"
+    const client = world.client(undefined, { token: () => token })
+    const counter = client.actor("counter", "a")
+    counter.on("changed", () => {}, { failed: error => assert.fail(error) })
+    const call = counter.call("increment", 1).catch(error => error.code)
+    world.last.open()
+    world.last.say({ type: "welcome", version: 2 })
+    world.last.say({ type: "error", id: world.last.take(first).id, error: unauthenticated })
+    await world.clock.pass(600_000)
+    assert.deepEqual([client.status, await call, world.sockets.length], ["denied", "unauthenticated", 1])
+
+    token = "renewed"
+    client.connect()
+    assert.equal(world.last.welcome().token, "renewed")
+    assert.equal(client.status, "connected")
+    assert.deepEqual(world.last.hear().map(frame => frame.type), ["subscribe"])
+    client.close()
+  })
+}
+
+test("an actor that rejects one call does not deny the client", async () => {
+  const world = new TestWorld()
+  const client = world.client()
+  const call = client.actor("counter", "a").call("increment", 1).catch(error => error.code)
+  world.last.welcome()
+  world.last.say({ type: "error", id: world.last.take("call").id, error: unauthenticated })
+  assert.deepEqual([await call, client.status], ["unauthenticated", "connected"])
+  client.close()
+})
+
+test("an error without a close event ends the connection attempt", async () => {
+  const world = new TestWorld()
+  const client = world.client()
+  client.connect()
+  world.last.onerror()
+  assert.equal(world.last.isClosed, true)
+  client.close()
+})
