@@ -12,7 +12,7 @@ import Glibc
 import Darwin
 #endif
 
-/// A whole server for a registry of actors.
+/// A server for the actors of a registry.
 ///
 /// ```swift
 /// @main struct ShopNode {
@@ -20,13 +20,14 @@ import Darwin
 /// }
 /// ```
 public enum ApusNode {
-    /// Reads flags and environment, starts the node, and serves until SIGTERM or SIGINT.
+    /// Reads the flags and the environment, starts a node, and serves until SIGTERM or SIGINT.
     ///
-    /// - Parameter arguments: in place of the program's own, for one that has some for itself.
-    ///
-    /// Exit codes: 0 after an orderly stop, 64 for wrong flags, 70 after a deadlock that a trap caused, 74
-    /// when a disk cannot be written, 75 when the cluster goes on without this process and another start is in
-    /// order, 1 for anything else.
+    /// The exit code is 0 after a graceful stop, 64 for invalid flags, 70 after a deadlock that a trap
+    /// caused, 74 if the disk cannot be written, 75 if the cluster requires this process to restart, and 1
+    /// for any other failure.
+    /// - Parameters:
+    ///   - registry: The kinds to serve.
+    ///   - arguments: The flags to use instead of the command line.
     public static func run(_ registry: some Registry, arguments: [String]? = nil) async throws {
         let command: ServeCommand
         do {

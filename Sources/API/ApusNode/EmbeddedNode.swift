@@ -6,25 +6,25 @@ import NodeAssembly
 import Synchronization
 
 extension ApusNode {
-    /// How a node is set up that lives inside of another program.
+    /// The settings of an embedded node.
     public struct Configuration: Sendable {
-        /// The data directory; made if it is absent.
+        /// The data directory, which is created if necessary.
         public var data: String
-        /// Where clients connect.
+        /// The address to listen on.
         public var host: String
-        /// 0 for any free port.
+        /// The port to listen on, or 0 for any free port.
         public var port: Int
-        /// In place of each kind's own time until an actor leaves memory.
+        /// Overrides each kind's idle time before hibernation.
         public var idle: Duration?
         /// Web pages that may call the node, such as `https://shop.example`.
         public var allowedOrigins: [String] = []
-        /// Ask everybody for a token. This one, of 16 characters or more, may do everything.
+        /// Enables authentication. This token has all permissions and must have at least 16 characters.
         public var operatorToken: String?
-        /// Without tokens, take operators' commands from other machines, too.
+        /// Whether to accept operator requests from other machines when authentication is disabled.
         public var isOpen = false
         /// Whether the inspector is at `/`.
         public var servesInspector = true
-        /// How long `stop` waits for answers that are under way.
+        /// The time that `stop` waits for pending requests.
         public var stopTimeout: Duration = .seconds(10)
         /// Whether a trap in an actor's code fails only that actor, instead of crashing the process.
         ///
@@ -45,8 +45,9 @@ extension ApusNode {
         }
     }
 
-    /// Starts a node inside of this program: it reads no arguments and leaves SIGTERM and SIGINT to the
-    /// program (embedding.md). Several nodes may live in one process, each with its own data directory.
+    /// Starts a node inside this program, without reading arguments or handling SIGTERM and SIGINT.
+    ///
+    /// One process can run several nodes, each with its own data directory.
     ///
     /// ```swift
     /// let node = try await ApusNode.start(Shop(), .init(data: "./shop-data", port: 0))
@@ -54,7 +55,7 @@ extension ApusNode {
     /// …
     /// try await node.stop()
     /// ```
-    /// - Throws: an error that says what is wrong with the data directory, the port, or the registry.
+    /// - Throws: An error if the data directory, the port or the registry is unusable.
     public static func start(
         _ registry: some Registry, _ configuration: Configuration = .init()
     ) async throws -> EmbeddedNode {
@@ -77,11 +78,11 @@ extension ApusNode {
     }
 }
 
-/// A node that lives inside of this program.
+/// A node that runs inside this program.
 public final class EmbeddedNode: Sendable {
     /// The port that clients connect to.
     public var port: Int { node.port }
-    /// For clients: `http://HOST:PORT`.
+    /// The URL for clients, as `http://HOST:PORT`.
     public let address: String
     private let node: Node
     private let failures: AsyncStream<any Error>
@@ -98,9 +99,8 @@ public final class EmbeddedNode: Sendable {
         address = "http://\(host.contains(":") ? "[\(host)]" : host):\(node.port)"
     }
 
-    /// Serves until its task is cancelled or `stop` is called, then stops in good order. As a service of
-    /// swift-service-lifecycle: `try await cancelWhenGracefulShutdown { try await node.run() }`.
-    /// - Throws: why the disk cannot be written any more. Nothing is acknowledged from then on.
+    /// Serves until the task is cancelled or `stop` is called, then shuts down gracefully.
+    /// - Throws: An error if the disk can no longer be written. The node acknowledges nothing after that.
     public func run() async throws {
         for await failure in failures {
             Task { try? await stop() }
@@ -109,8 +109,7 @@ public final class EmbeddedNode: Sendable {
         try await stop()
     }
 
-    /// Takes no more work, answers what is under way, settles every actor and closes its files. A second call
-    /// waits for the first one.
+    /// Finishes pending requests, stops every actor and closes the files. A second call waits for the first.
     public func stop() async throws {
         let task = stopping.withLock { stopping in
             let task =
