@@ -71,8 +71,13 @@ test("by keyboard alone a run is found, gets its message, and is followed to its
   await page.evaluate("document.querySelector('button.main').focus()")
   await type(page, "Enter")
   await page.shows("Puts a message into one of the actor's queues")
-  // From the queue to the box “approved”, which the type of the message asks for.
-  await type(page, "Tab", " ", "Enter")
+  await page.evaluate("document.querySelector('dialog button.main').focus()")
+  await type(page, "Enter")
+  await page.shows("Choose a value for “approved”")
+  await page.evaluate("document.querySelector('dialog fieldset select').focus()")
+  await type(page, "t")
+  await page.evaluate("document.querySelector('dialog button.main').focus()")
+  await type(page, "Enter")
   await page.shows("The message is in the queue")
   await type(page, "Escape")
   await page.shows(/Completed .* ago/)
@@ -262,4 +267,19 @@ test("a lost node is said calmly, and the page goes on when it is back", async (
   await page.shows("cancel-order")
   assert.deepEqual(page.complaints, [])
   await page.close()
+})
+
+test("no page reports that all is well while the node is cut off", async () => {
+  for (const hash of ["#/", "#/cluster"]) {
+    const page = await open(hash)
+    await page.evaluate(`{
+      const real = fetch
+      const error = { group: "node", code: "cut_off", message: "" }
+      window.fetch = (url, options) => String(url).endsWith("/healthz")
+        ? Promise.resolve(Response.json({ error }, { status: 503 })) : real(url, options)
+    }`)
+    await page.shows("This node cannot reach a majority of the cluster")
+    assert.doesNotMatch(await page.evaluate("document.body.innerText"), /All is well/)
+    await page.close()
+  }
 })

@@ -37,7 +37,7 @@ test("an object of plain members has a field for each, in the order of the code"
   const { fields, typed, isJSON } = begin(order)
   assert.deepEqual(fields.map(({ name }) => name),
     ["id", "amount", "size", "isPaid", "note", "rush", "weight"])
-  assert.deepEqual(typed, ["", "", "S", "false", "", "", ""])
+  assert.deepEqual(typed, ["", "", "", "", "", "", ""])
   assert.equal(isJSON, false)
 })
 
@@ -54,6 +54,12 @@ test("fields become a value of their type; what is optional and empty is left ou
   for (const [[schema, ...typed], value] of cases) assert.deepEqual(typing(schema, ...typed), value)
 })
 
+test("a form sends no choice that the user has not made", () => {
+  assert.throws(() => valueOf(begin(object({ approved: boolean }))), /Choose a value for “approved”/)
+  assert.throws(() => valueOf(begin({ enum: ["S", "M"] })), /Choose a value/)
+  assert.deepEqual(valueOf(turn(begin(object({ approved: boolean })))), { approved: null })
+})
+
 test("what is no number is refused, by its name", () => {
   for (const text of ["", "1.5", "12a", `"1"`, "true", "1e999"]) {
     assert.throws(() => typing(object({ delta: integer }), text), /“delta” must be a whole number/)
@@ -68,7 +74,7 @@ test("what fields cannot hold is JSON, with a skeleton to fill in", () => {
     [{ type: "object", additionalProperties: string }, "{}"], [object({}), "{}"],
     [object({ lines: list(object({ sku: string, count: integer })), note: optional(string) }),
       `{"lines":[{"sku":"","count":0}],"note":null}`],
-    [optional(object({ size: { enum: ["S", "M"] }, any: {} })), `{"size":"S","any":null}`],
+    [optional(object({ size: { enum: ["S", "M"] }, any: {} })), `{"size":null,"any":null}`],
   ]
   for (const [schema, text] of cases) {
     const draft = begin(schema)

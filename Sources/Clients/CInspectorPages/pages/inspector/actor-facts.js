@@ -41,6 +41,7 @@ export class ActorFacts extends View {
     return h("div.facts",
       h("section", h("h2", "State"), json(state)),
       input !== undefined && h("section", h("h2", "Input"), json(input)),
+      run?.output !== undefined && h("section", h("h2", "Result"), json(run.output)),
       h("section", h("h2", "Messages that wait"), this.#queues(),
         h("button", { onclick: () => this.command("send", {}) }, "Send a message…")),
       undelivered && h("section", h("h2", "Could not be delivered"),

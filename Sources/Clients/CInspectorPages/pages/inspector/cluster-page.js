@@ -1,7 +1,7 @@
 import { changes, ownerOf } from "./cluster-changes.js"
 import { describe, drawNode, drawPartitions, isWell } from "./cluster-node.js"
 import { h } from "./dom.js"
-import { ask, client, follow } from "./node.js"
+import { ask, client, follow, followHealth } from "./node.js"
 import { factList } from "./parts.js"
 import { link } from "./route.js"
 import { View } from "./view.js"
@@ -15,6 +15,8 @@ export class ClusterPage extends View {
   query = /** @type {Record<string, string>} */ ({})
   /** @type {any} */
   #sight
+  /** Why the node cannot serve, if it cannot. @type {string | undefined} */
+  #problem
   #error = /** @type {any} */ (undefined)
   /** What happened while one looked. @type {{ time: number, text: string, isTrouble: boolean }[]} */
   #log = []
@@ -24,6 +26,10 @@ export class ClusterPage extends View {
   begin() {
     document.title = "Cluster"
     this.tick()
+    this.tie(followHealth(problem => {
+      this.#problem = problem
+      this.update()
+    }))
     this.tie(follow(async () => {
       const cluster = await ask("cluster")
       if (!cluster.member) return { cluster, status: await ask("status") }
@@ -74,6 +80,7 @@ export class ClusterPage extends View {
   }
 
   #head({ cluster, nodes, partitions }, notice) {
+    if (this.#problem) return h("header.head", { class: "failed" }, h("p.lead", h("b", this.#problem)), notice)
     const up = nodes.filter(({ state }) => state === "up").length
     const atRisk = partitions.filter(({ state }) => state === "atRisk").length
     const away = partitions.filter(({ state }) => state !== "ok" && state !== "atRisk").length

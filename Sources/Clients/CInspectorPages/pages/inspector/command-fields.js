@@ -73,14 +73,11 @@ function valueFields(draft, title, change) {
 }
 
 /** @param {import("./schema-form.js").Field} field */
-function fieldFor({ name, type, choices, isOptional }, title, value, set) {
+function fieldFor({ name, choices, isOptional }, title, value, set) {
   const label = name ?? title
-  if (type === "boolean" && !isOptional) {
-    return check(value === "true", checked => set(String(checked)), label)
-  }
   const onchange = event => set(event.target.value)
   return h("label", label, isOptional && h("small", " may stay empty"), choices
-    ? h("select", { onchange }, (isOptional ? ["", ...choices] : choices).map(choice =>
+    ? h("select", { onchange }, ["", ...choices].map(choice =>
       h("option", { value: choice, selected: choice === value }, choice)))
     : h("input", { value, autocomplete: "off", oninput: onchange }))
 }

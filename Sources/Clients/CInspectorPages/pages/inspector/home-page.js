@@ -3,7 +3,7 @@ import { Census, addressOf } from "./census.js"
 import { commands, fits, forMany } from "./commands.js"
 import { h } from "./dom.js"
 import { menu } from "./menu.js"
-import { ask, client, follow } from "./node.js"
+import { ask, client, follow, followHealth } from "./node.js"
 import { icon } from "./parts.js"
 import { link, parse, toActor, typedAddress } from "./route.js"
 import { glance } from "./sentence.js"
@@ -26,12 +26,18 @@ export class HomePage extends View {
   /** What was made of the census for a filter, until one of them changes. @type {any} */
   #made = {}
   #version = 0
+  /** Why the node cannot serve, if it cannot. @type {string | undefined} */
+  #problem
   /** Some kind of the program. */
   #kind = "kind"
 
   begin() {
     document.title = "Apus"
     this.tick()
+    this.tie(followHealth(problem => {
+      this.#problem = problem
+      this.update()
+    }))
     ask("status").then(({ kinds }) => { this.#kind = kinds[0] ?? this.#kind }, () => {})
     this.tie(follow(() => {
       const limit = census.isComplete || next ? 1_000 : 100
@@ -66,7 +72,8 @@ export class HomePage extends View {
     const { rows, counts, sums } = this.#make()
     const trouble = urgent.filter(group => sums[group])
     return [
-      h("header.head", { class: trouble[0] }, h("p.lead", h("b", this.#headline(trouble, sums))),
+      h("header.head", { class: this.#problem ? "failed" : trouble[0] },
+        h("p.lead", h("b", this.#problem ?? this.#headline(trouble, sums))),
         this.#error && client.online && h("p.notice", "The list of actors is late: ", this.#error.message)),
       counts.size > 0 && h("ul.kinds", [...counts].map(drawKind)),
       this.#filters(rows, sums),

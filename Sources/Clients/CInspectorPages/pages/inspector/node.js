@@ -57,6 +57,25 @@ export async function ask(path, { method = "GET", body, signal } = {}) {
   return answer
 }
 
+/**
+ * Follows whether the node can serve. A node without a majority still returns its last, outdated data.
+ * @param {(problem: string | undefined) => void} listener receives a sentence, or undefined if it can
+ * @returns {() => void} ends it
+ */
+export function followHealth(listener) {
+  const check = () => ask("healthz", { signal: /** @type {any} */ (AbortSignal).timeout(5_000) })
+  return follow(check, (_, error) => listener(error && describeProblem(error)),
+    () => ({ least: 2_000, share: 0.1 }))
+}
+
+/** @param {any} error the failure of a health check @returns {string} */
+function describeProblem(error) {
+  const problem = !(error instanceof ApusError) ? "This node does not respond"
+    : error.is("node", "cut_off") ? "This node cannot reach a majority of the cluster"
+    : `This node cannot serve requests (${error.message})`
+  return `${problem}. The data below may be out of date.`
+}
+
 /** @type {Promise<any> | undefined} */
 let types
 

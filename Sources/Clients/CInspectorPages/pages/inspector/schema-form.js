@@ -105,7 +105,7 @@ function fieldsOf(schema) {
 /** @returns {Field | undefined} */
 function field(schema, name, isRequired) {
   const { type, enum: texts } = bare(schema)
-  const choices = texts ?? (type === "boolean" ? ["false", "true"] : undefined)
+  const choices = texts ?? (type === "boolean" ? ["true", "false"] : undefined)
   if (!choices?.length && !["string", "integer", "number"].includes(type)) return undefined
   const isOptional = !isRequired || bare(schema) !== schema
   return { name, type: texts ? "string" : type, choices, isOptional, absent: isRequired ? null : undefined }
@@ -128,8 +128,8 @@ function typedFor(fields, value) {
     // An empty optional field says nothing, and a text field makes a text of what it has.
     if (member === "" && isOptional) return undefined
     if (type === "string" && !["string", "undefined"].includes(typeof member) && member !== null) return undefined
-    if ((member ?? "") === "" && (isOptional || !choices)) return ""
-    const text = String(member ?? choices?.[0])
+    if ((member ?? "") === "") return ""
+    const text = String(member)
     // A field has one line.
     const fits = typeof member !== "object" || member === null
     return fits && (choices ? choices.includes(text) : !/[\r\n]/.test(text)) ? text : undefined
@@ -141,7 +141,10 @@ function typedFor(fields, value) {
 function collect(fields, typed, misfit) {
   const values = fields.map((field, place) => {
     const text = typed[place]
-    return field.isOptional && text === "" ? field.absent : read(field.type, text) ?? misfit(field, text)
+    if (text === "" && field.isOptional) return field.absent
+    // A choice has no default, because the form must not send a value that the user did not choose.
+    if (field.choices && !field.choices.includes(text)) return misfit(field, text)
+    return read(field.type, text) ?? misfit(field, text)
   })
   if (fields[0].name === undefined) return values[0]
   return Object.fromEntries(fields.map(({ name }, place) => [name, values[place]])
@@ -160,7 +163,8 @@ function read(type, text) {
 }
 
 /** @param {Field} field @returns {never} */
-function refuse({ name, type }) {
+function refuse({ name, type, choices }) {
+  if (choices) throw new Error(`Choose a value${name === undefined ? "" : ` for “${name}”`}.`)
   const needed = type === "integer" ? "a whole number, such as 12" : "a number, such as 1.5"
   throw new Error(`${name === undefined ? "This" : `“${name}”`} must be ${needed}.`)
 }
@@ -168,10 +172,9 @@ function refuse({ name, type }) {
 /** A value of a type, for somebody to fill in; undefined if nothing is known of it. */
 function skeleton(schema) {
   const { type, enum: texts, properties = {}, items } = schema
-  if (texts) return texts[0]
-  if (schema.anyOf) return null
+  if (texts || schema.anyOf || type === "boolean") return null
   if (type === "array") return [skeleton(items)].filter(item => item !== undefined)
-  if (type !== "object") return { string: "", integer: 0, number: 0, boolean: false }[type]
+  if (type !== "object") return { string: "", integer: 0, number: 0 }[type]
   const members = Object.entries(properties)
   return Object.fromEntries(members.map(([name, member]) => [name, skeleton(member) ?? null]))
 }
