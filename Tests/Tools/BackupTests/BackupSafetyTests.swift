@@ -30,6 +30,8 @@ final class BackupSafetyTests {
     private let place = NSTemporaryDirectory() + "apus-backup-safety-\(UUID())"
     private var folder: BackupFolder { BackupFolder(path: place + "/backups") }
 
+    init() throws { try folder.make() }
+
     deinit { try? FileManager.default.removeItem(atPath: place) }
 
     private func start(_ name: String) async throws -> (node: Node, connection: NodeConnection) {
@@ -46,7 +48,6 @@ final class BackupSafetyTests {
 
     /// Writes a backup with one table file, without a node.
     private func fake(_ name: String, cluster: String, position: UInt64) throws -> String {
-        try folder.make()
         let part = BackupManifest.Part(partition: 0, position: position, hash: "1", bytes: 1)
         let manifest = BackupManifest(release: "", cluster: cluster, partitions: 1, seed: "", parts: [part])
         try JSONEncoder().encode(manifest).write(to: URL(filePath: "\(folder.path)/\(name).json"))

@@ -149,7 +149,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         return lastNumber
     }
 
-    /// Sends a call that is not in `calls` to its owner, or lets it wait for one, or fails it.
+    /// Sends a call that is not in `calls` to its owner, queues it until there is one, or fails it.
     private mutating func route(
         _ call: RoutedCall<Caller>, _ id: UInt64, to owner: NodeID?, _ now: Duration,
         _ effects: inout [Effect]

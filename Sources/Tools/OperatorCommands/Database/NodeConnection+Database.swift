@@ -19,7 +19,7 @@ extension NodeConnection {
     ) async throws(OperatorFailure) -> [UInt8] {
         let body = try Self.json(DatabaseDocuments.Query(sql: sql, write: write ? true : nil))
         return try await send(
-            .POST, "/actors/\(address)/database/query", body, key: nil, within: Self.largeChangeTime)
+            .POST, "\(address.requestPath)/database/query", body, key: nil, within: Self.largeChangeTime)
     }
 
     /// All of an actor's database, as it was at one moment.
@@ -42,7 +42,8 @@ extension NodeConnection {
             var place = DatabaseDocuments.Place(offset: 0, snapshot: true)
             while true {
                 let piece: DatabaseDocuments.Piece = try decode(
-                    from: try await insist(.POST, "/actors/\(address)/database/read", try Self.json(place)))
+                    from: try await insist(
+                        .POST, "\(address.requestPath)/database/read", try Self.json(place)))
                 guard place.version == nil || piece.version == place.version else { break }
                 try write(piece.bytes, place.offset)
                 (place.offset, place.version) = (place.offset + piece.bytes.count, piece.version)
@@ -54,7 +55,7 @@ extension NodeConnection {
 
     func replaceDatabase(of address: ActorAddress, with source: ImportSource) async throws(OperatorFailure) {
         for attempt in 1...Self.importAttemptsMax {
-            do { return try await upload(source, to: "/actors/\(address)/database/replace") } catch {
+            do { return try await upload(source, to: "\(address.requestPath)/database/replace") } catch {
                 guard attempt < Self.importAttemptsMax, case .refused(let refusal) = error,
                     refusal.message.hasSuffix("expected offset 0")
                 else { throw error }
