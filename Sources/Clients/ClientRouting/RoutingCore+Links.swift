@@ -199,9 +199,12 @@ extension RoutingCore {
         return min(settings.heartbeat, link.requests > 0 ? settings.probe : settings.probe * 5)
     }
 
-    /// Whether nobody would miss the connection: without work, and not the last one, which tells the map.
+    /// Whether the connection can close: it has no work, and the map is watched well enough without it.
     private func isSpare(_ id: LinkID, _ link: Link) -> Bool {
-        link.isIdle && link.question == nil && links.count > 1
+        guard link.isIdle, links.count > 1 else { return false }
+        if link.question == nil { return true }
+        return !hasSlowRequest
+            && links.contains { $0.key < id && $0.value.question != nil && !isDown($0.key) }
     }
 
     /// When `tick` is due next; nil: not before something happens.

@@ -42,7 +42,7 @@ import Testing
         for (epoch, revision) in [(1, 9), (2, 1)] as [(UInt64, UInt64)] {
             trial.receive(.error(id: id, redirect(epoch, revision, to: 1)), from: second)
             #expect(trial.hear(first).isEmpty && trial.hear(second).isEmpty)
-            trial.wait(.seconds(1))
+            trial.wait(.milliseconds(400))
             #expect(trial.hear(second).filter { $0 != .ping } == [.request(id, sequence: 1, epoch: nil)])
         }
         #expect(trial.answers.isEmpty)

@@ -198,6 +198,10 @@ import Testing
         let id = trial.request(try RoutingTrial.actor(in: 0))
         #expect(trial.connecting.isEmpty)
         #expect(trial.hear(first) == [.request(id, sequence: 1, epoch: nil)])
+        // While the request is slow, the second connection watches the map.
+        trial.wait(.seconds(1))
+        #expect(trial.core.links[second]?.question != nil)
+        trial.receive(.reply(id: id, .destroyed), from: first)
         for _ in 0..<70 {
             trial.wait(.seconds(1))
             for link in [first, second] where trial.hear(link).contains(.ping) {
