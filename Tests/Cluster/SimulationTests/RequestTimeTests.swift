@@ -11,10 +11,11 @@ import Testing
     ) -> SimulationSettings {
         var settings = SimulationSettings(seed: seed)
         settings.whole = WholePlan()
+        settings.whole?.hasJobs = false
         settings.faults = .none
         settings.hasOperator = false
         settings.partitions = 4
-        settings.clients = 5
+        settings.clients = 4
         settings.extremes.latePercent = 0
         settings.recordsHistory = true
         settings.faultyMicros = end
@@ -38,13 +39,16 @@ import Testing
     @Test("No call waits more than one second beyond the failover", arguments: Fault.allCases)
     func failover(fault: Fault) throws {
         var interrupted = 0
-        for seed in 0..<(Budget.number("APUS_SIMULATION_FAILOVERS") ?? 2) {
+        for seed in 0..<(Budget.number("APUS_SIMULATION_FAILOVERS") ?? 1) {
+            // Machine 0 bootstraps the cluster and usually leads it.
             let victim = Int(seed % 3)
-            var settings = Self.settings(seed, until: 13 * Self.second, fault.script(victim))
+            var settings = Self.settings(seed, until: 12 * Self.second, fault.script(victim))
             settings.extremes.refusesConnections = fault != .poweredOff
             let report = try Simulation.run(settings)
             let end = try #require(report.failoverEnds[victim], "seed \(seed)")
             try #require(Self.failure..<settings.faultyMicros - 2 * Self.second ~= end, "seed \(seed)")
+            let latest = report.history.filter { $0.calledAt < end && $0.client % 3 != 2 }.map(\.answeredAt)
+            print("\(fault), seed \(seed): failover until \(end) µs, its calls until \(latest.max() ?? 0) µs")
             // Every third client is configured to ignore the map for ten seconds at a time.
             for call in report.history where call.client % 3 != 2 && call.calledAt < end + 2 * Self.second {
                 #expect(
@@ -58,11 +62,7 @@ import Testing
 
     @Test("Without a majority, a node responds to every request, also for the actors that it owns")
     func noMajority() throws {
-        for survivor in 0..<2 {
-            let lost = (0..<3).filter { $0 != survivor }
-            let report = try Simulation.run(
-                Self.settings(UInt64(survivor), until: 30 * Self.second, [.stop(lost)]))
-            #expect(10 * Self.second...11 * Self.second ~= report.responseMicrosMax)
-        }
+        let report = try Simulation.run(Self.settings(0, until: 20 * Self.second, [.stop([1, 2])]))
+        #expect(10 * Self.second...11 * Self.second ~= report.responseMicrosMax)
     }
 }

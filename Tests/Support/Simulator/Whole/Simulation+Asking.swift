@@ -81,8 +81,10 @@ extension Simulation {
 
     func noteFailovers(_ map: ClusterMap) {
         guard map.partitions.allSatisfy({ $0.owner != nil }) else { return }
-        for node in map.nodes where !node.isUp && report.failoverEnds[Self.machine(node.id)] == nil {
-            guard !map.partitions.contains(where: { $0.inSync.holds(node.id) }) else { continue }
+        for node in map.nodes where node.liveness == .down && node.disk.persisted.rawValue > 0 {
+            guard report.failoverEnds[Self.machine(node.id)] == nil,
+                !map.partitions.contains(where: { $0.inSync.holds(node.id) })
+            else { continue }
             report.failoverEnds[Self.machine(node.id)] = now
         }
     }

@@ -15,7 +15,7 @@ extension Simulation {
         let account = WholeRun.address("account", number(plan.accounts))
         var (kind, target) = (WholeCaller.Kind.bump, account)
         let operation: RequestFrame.Operation
-        switch chance(0...99) {
+        switch chance(0...(plan.hasJobs ? 99 : 84)) {
         case 0..<20: operation = .call(action: "bump", input: .null)
         // A refusal is not recorded, so a copy of the request that comes late would be performed after all:
         // nobody destroys what is not there.

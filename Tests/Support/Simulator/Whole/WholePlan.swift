@@ -26,6 +26,8 @@ public struct WholePlan: Hashable, Sendable {
     /// One actor's code traps when it is asked for certain things. Threads that have trapped stay until the
     /// program ends, so there are few such plans.
     public var hasPoison = false
+    /// Whether clients start jobs. Clients spend most of their time waiting for those.
+    public var hasJobs = true
 
     public init() {}
 
