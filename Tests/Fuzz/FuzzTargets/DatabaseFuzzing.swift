@@ -1,3 +1,4 @@
+import ActorDatabase
 import ByteCoding
 
 extension FuzzTarget {
@@ -17,6 +18,20 @@ extension FuzzTarget {
     public static let valueEdit = FuzzTarget("ValueEdit", corpus: [edit]) { bytes in
         guard let new = try? ValueEdit(stored: bytes).applied(to: old) else { return nil }
         return new == changed || bytes != edit ? nil : "a change leads to another value"
+    }
+
+    /// An accepted marker reads back the same, and its cleanup can start.
+    public static let stagingMarker = FuzzTarget(
+        "StagingMarker",
+        corpus: [Array(StagingMarker(isCommitted: true, pagesBefore: 2, pagesAfter: 300).encoded().prefix(8))]
+    ) { bytes in
+        guard let marker = try? StagingMarker.decode(bytes) else { return nil }
+        var cleanup = StagingCleanup(marker)
+        guard (try? cleanup.nextRecord(pagesMax: 1 << 30) { _, _ in [] }) != nil else {
+            return "the cleanup is empty"
+        }
+        return (try? StagingMarker.decode(marker.encoded())) == marker
+            ? nil : "a marker changes when encoded again"
     }
 
     private static let old = [UInt8]((0..<3000).map { UInt8(truncatingIfNeeded: $0 &* $0 >> 3) })

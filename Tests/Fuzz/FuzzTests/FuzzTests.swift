@@ -88,6 +88,7 @@ struct FuzzTests {
         "ActorHost/ReplyRecord": "ReplyRecord",
         "ByteCoding/Records/ValueEdit": "ValueEdit",
         "ByteCoding/Pages/DatabaseChange": "DatabaseChange",
+        "ActorDatabase/Staging/StagingMarker": "StagingMarker",
         "ByteCoding/Pages/PageDelta": "DatabaseChange",
         "ByteCoding/Pages/PageItems": "DatabaseChange",
         "PartitionStore/Formats/BatchHeader": "BatchHeader",
