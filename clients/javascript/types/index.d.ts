@@ -189,7 +189,7 @@ export interface Actor<Type = any> {
   ): Promise<{ columns: string[]; rows: unknown[][] }>
   sql(
     sql: string, parameters: readonly unknown[], options: Limits & { write: true },
-  ): Promise<{ changedRows: number; lastRowId: number }>
+  ): Promise<{ changedRows: number; lastRowId: number; columns?: string[]; rows?: unknown[][] }>
   /**
    * Calls the handler with each event of that name, over lost connections too. Returns what ends that.
    *

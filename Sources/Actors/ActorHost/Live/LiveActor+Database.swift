@@ -104,9 +104,12 @@ extension LiveActor {
             throw LiveDatabase.stagingUnavailable
         }
         let isComplete = try database.receive(piece)
-        let json = try DatabaseJSON.encode(
-            DatabaseDocuments.Progress(received: piece.offset + piece.bytes.count))
-        guard isComplete else { return DatabaseResponse(json: json) }
+        let received = piece.offset + piece.bytes.count
+        guard isComplete else {
+            return DatabaseResponse(
+                json: Array(#"{"received":\#(received),"remaining":\#(piece.size - received)}"#.utf8))
+        }
+        let json = try DatabaseJSON.encode(DatabaseDocuments.Progress(received: received))
         let migrations = kind.migrations
         let (_, staged) = try database.bulk(.migration, stagingOver: threshold) {
             (database) throws(DatabaseError) in try database.replaceWithUpload(migrations: migrations)

@@ -87,12 +87,6 @@ extension LiveActor {
     /// Answers a request that needs the actor's code. A call by another actor waits, instead, until the actor
     /// is released.
     func refuseParked(_ request: ShardRequest, _ refusal: ActorError) {
-        if refusal.isUpgradePending, stagingThreshold != nil {
-            // The cluster has been upgraded since the migration was refused, so the next activation retries
-            // it.
-            park(request)
-            return leaveReleased([]) {}
-        }
         if !keep(request) { shard.answerRead(request, with: .failure(refusal)) }
     }
 

@@ -49,7 +49,15 @@ final class GatewayContext: Sendable {
             throw error
         }
         let asked = entry
+        let isImport =
+            if case .database(let use) = request.operation { use.command == .replace } else { false }
         return service.submit(request) { result in
+            // Only the last chunk of an import changes anything. The others would flood the audit log.
+            if isImport, case .success(.output(let progress)) = result,
+                progress.text.contains("\"remaining\"")
+            {
+                return reply(result)
+            }
             var entry = asked
             if case .failure(let error) = result { entry.error = error }
             trail.add(entry)
