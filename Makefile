@@ -26,7 +26,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 	exit $$status
 
 .DEFAULT_GOAL := help
-.PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist format clean
+.PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist reference format clean
 .PHONY: test-fast test-upgrade test-product api-check docs
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check check-apple
 
@@ -129,6 +129,9 @@ check-apple: ## Cross-compile the C targets for macOS with zig
 
 deploy-check: ## Validate the files in deploy/ with the installed tools
 	@deploy/check
+
+reference: deps ## Regenerate the CLI, configuration, limits and metrics pages in docs/reference
+	APUS_UPDATE_REFERENCE="$(CURDIR)/docs/reference" swift test --filter ReferenceTests
 
 format: ## Format all Swift sources in place
 	swift format format --in-place --parallel --recursive Package.swift Sources Tests Examples \

@@ -117,7 +117,7 @@ struct LimitPageTests {
             Limit("Duration of a migration", DatabaseLimits.migrationTime),
             Limit("Memory of a transaction", bytes: limits.memoryBytesMax),
             Limit(
-                "Memory of a read-only query in `apus sql`", bytes: DatabaseLimits.externalReadMemoryBytesMax),
+                "Memory of an operator's query", bytes: DatabaseLimits.externalReadMemoryBytesMax),
         ]
     }
 
@@ -130,7 +130,7 @@ struct LimitPageTests {
             Limit("Header fields", gateway.headerFieldsMax),
             Limit("Idempotency key", bytes: DeduplicationCore.keyBytesMax),
             Limit(
-                "Time that an idempotency key is remembered", .microseconds(DeduplicationCore.retentionMicros)
+                "Retention of an idempotency key", .microseconds(DeduplicationCore.retentionMicros)
             ),
             Limit("Actors in one page of a list", HTTPRoute.listMax),
             Limit("Idle time of an HTTP connection", gateway.deadlines.keepAlive),
