@@ -83,7 +83,8 @@ struct LimitTests {
         func failure(_ statement: SQL) -> String? {
             (#expect(throws: DatabaseError.self) { try database.query(Person.self, statement) })?.message
         }
-        #expect(failure("SELECT 'x' AS name")?.contains("no column \"age\"; it has \"name\"") == true)
+        #expect(
+            failure("SELECT 'x' AS name")?.contains("no column \"age\"; its columns are \"name\"") == true)
         #expect(
             failure("SELECT 'x' AS name, 'y' AS age")?.contains(
                 "the column \"age\" contains TEXT, which cannot be decoded as Int")

@@ -78,7 +78,7 @@ struct ScriptTests {
             ),
             ("INSERT INTO post VALUES (9)", "FOREIGN KEY constraint failed"),
             ("BEGIN; DELETE FROM post;", "without a COMMIT"),
-            ("SELECT 1;\n-- next\nDELETE FROM nothing", "no such table: nothing (line 3, column 1)"),
+            ("SELECT 1;\n-- next\nDELETE FROM missing", "no such table: missing (line 3, column 1)"),
         ], [true, false])
     func failures(script: (text: String, message: String), isMigration: Bool) throws {
         let sql = SQL(text: script.text)
