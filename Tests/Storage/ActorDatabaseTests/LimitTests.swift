@@ -1,4 +1,5 @@
 import ActorDatabase
+import CSQLite
 import Testing
 
 @Suite("Refusals, limits and errors of an actor's database")
@@ -55,10 +56,13 @@ struct LimitTests {
         func failure(_ statement: SQL) -> DatabaseError? {
             #expect(throws: DatabaseError.self) { try database.execute(statement) }
         }
+        // SQLite 3.37 reports no position, so an error points to the start of its statement.
+        let hasOffsets = sqlite3_libversion_number() >= 3_038_000
+        let position = hasOffsets ? " (line 2, column 3)" : ""
         #expect(
             failure("SELECT b,\n  nmae FROM a")?.description
-                == "no such column: nmae (line 2, column 3), in: SELECT b,\n  nmae FROM a")
-        #expect(failure("SELECT 1; SELECT 2 FRM a")?.offset == 23)
+                == "no such column: nmae\(position), in: SELECT b,\n  nmae FROM a")
+        #expect(failure("SELECT 1; SELECT 2 FRM a")?.offset == (hasOffsets ? 23 : 10))
         try database.execute("INSERT INTO a VALUES (1, NULL)")
         let constraint = failure("INSERT INTO a VALUES (\(1), NULL)")
         #expect(constraint?.reason == .constraint)

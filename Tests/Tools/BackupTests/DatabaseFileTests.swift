@@ -109,8 +109,8 @@ final class DatabaseFileTests {
             let error = #expect(throws: OperatorFailure.self) { try ImportSource(path: path) }
             #expect(error?.description.contains(cause) == true, "\(error?.description ?? "")")
         }
-        #expect(throws: OperatorFailure.self) {
-            try SQLScriptText.text(of: [0x27, 0xFC, 0x27], from: "a script")
+        for script in [[0x27, 0xFC, 0x27], Array("-- comment\rDELETE FROM t".utf8)] {
+            #expect(throws: OperatorFailure.self) { try SQLScriptText.text(of: script, from: "a script") }
         }
     }
 }

@@ -7,6 +7,12 @@ enum SQLScriptText {
     /// - Parameter source: names the script in error messages.
     static func text(of bytes: [UInt8], from source: String) throws(OperatorFailure) -> String {
         let utf8 = TypedText.utf8(bytes)
+        // SQLite ends a comment only at a line feed, so the comment would swallow the rest of the script.
+        if !utf8.contains(0x0A), utf8.dropLast().contains(0x0D),
+            zip(utf8, utf8.dropFirst()).contains(where: { $0 == (0x2D, 0x2D) })
+        {
+            throw .ended("\(source) has CR line endings; convert them to LF or CRLF")
+        }
         if let text = String(validating: utf8, as: UTF8.self) { return text }
         let lines = utf8.split(separator: 0x0A, omittingEmptySubsequences: false)
         let line = lines.firstIndex { String(validating: $0, as: UTF8.self) == nil } ?? 0
