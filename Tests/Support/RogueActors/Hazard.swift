@@ -1,5 +1,6 @@
 import Apus
 import Foundation
+import Synchronization
 
 /// An actor whose traps leave a lock held, or happen at a known line.
 public struct Hazard: DurableActor {
