@@ -107,8 +107,8 @@ public enum ApusNode {
         return (node.port, node.securePort, node.stop)
     }
 
-    /// Writes a line to the standard output at once. Unlike `print`, this does not wait for the stream's lock,
-    /// which user code may hold indefinitely.
+    /// Writes a line to the standard output at once. Unlike `print`, this does not wait for the stream's
+    /// lock, which user code may hold indefinitely.
     private static func say(_ text: String) {
         apus_process_flush_output()
         let line = Array("\(text)\n".utf8)

@@ -8,14 +8,16 @@ import Darwin
 #endif
 
 /// SIGTERM and SIGINT as values. The second signal ends the process at once, for whoever does not want to
-/// wait. If the stop does not finish in time, for example because a thread is blocked, the process ends anyway.
+/// wait. If the stop does not finish in time, for example because a thread is blocked, the process ends
+/// anyway.
 ///
 /// Sound to share: the sources are made once and only kept alive here.
 final class StopSignals: @unchecked Sendable {
     private let stream: AsyncStream<String>
     private let sources: [any DispatchSourceSignal]
 
-    /// Above the sum of the timeouts of a graceful stop, and below the 45 seconds that the deployment files allow.
+    /// Above the sum of the timeouts of a graceful stop, and below the 45 seconds that the deployment files
+    /// allow.
     private static let secondsMax: UInt32 = 40
 
     init() {

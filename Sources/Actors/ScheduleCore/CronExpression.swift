@@ -2,8 +2,9 @@ import TimeAndChance
 
 /// A cron expression: minute, hour, day of the month, month and day of the week.
 ///
-/// Each field accepts `*`, numbers, names (`MON`, `JAN`), ranges, steps (`*/15`) and lists. The day fields also
-/// accept the forms of `RelativeDay`. If both day fields are restricted, a date matches when either does.
+/// Each field accepts `*`, numbers, names (`MON`, `JAN`), ranges, steps (`*/15`) and lists. The day fields
+/// also accept the forms of `RelativeDay`. If both day fields are restricted, a date matches when either
+/// does.
 public struct CronExpression: Hashable, Sendable {
     /// The expression as it was written, with single spaces.
     public let text: String

@@ -26,7 +26,8 @@ extern char *_swift_backtrace_demangle(const char *name, size_t length, char *ou
 char *apus_symbol_demangle(const char *name) {
 #if defined(__linux__)
     size_t size = 0;
-    char *brief = _swift_backtrace_demangle ? _swift_backtrace_demangle(name, strlen(name), NULL, &size) : NULL;
+    char *brief =
+        _swift_backtrace_demangle ? _swift_backtrace_demangle(name, strlen(name), NULL, &size) : NULL;
     if (brief != NULL) return brief;
 #endif
     return swift_demangle(name, strlen(name), NULL, NULL, 0);
@@ -86,8 +87,8 @@ struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm) {
     posix_spawn_file_actions_addclosefrom_np(&actions, 4);
 #endif
     const char *llvm[] = {
-        tool, "--addresses", "--no-demangle", "--no-debuginfod", "--output-style=GNU", "--obj=/proc/self/fd/3",
-        NULL};
+        tool, "--addresses", "--no-demangle", "--no-debuginfod", "--output-style=GNU",
+        "--obj=/proc/self/fd/3", NULL};
     const char *gnu[] = {tool, "--addresses", "--functions", "--inlines", "--exe=/proc/self/fd/3", NULL};
     pid_t process;
     if (posix_spawnp(&process, tool, &actions, NULL, (char **)(is_llvm ? llvm : gnu), environ) == 0) {

@@ -2,8 +2,9 @@ import Foundation
 
 /// A time zone from the rules that are compiled into Foundation.
 ///
-/// System updates do not change these rules on Linux, so they serve only names that have no zone file. Earlier
-/// releases resolved every name this way, including abbreviations, and their schedules must keep firing.
+/// System updates do not change these rules on Linux, so they serve only names that have no zone file.
+/// Earlier releases resolved every name this way, including abbreviations, and their schedules must keep
+/// firing.
 public struct FoundationZone: ZoneRules {
     private let zone: TimeZone
 

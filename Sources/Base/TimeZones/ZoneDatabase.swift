@@ -33,7 +33,8 @@ public final class ZoneDatabase: Sendable {
     /// Searches another directory before all others.
     public func prepend(directory: String) { cache.withLock { $0.directories.insert(directory, at: 0) } }
 
-    /// Returns a `FixedOffset`, a `ZoneFile` or, as a last resort, a `FoundationZone`. Letter case is ignored.
+    /// Returns a `FixedOffset`, a `ZoneFile` or, as a last resort, a `FoundationZone`. Letter case is
+    /// ignored.
     public func rules(for name: String) -> (any ZoneRules)? {
         if name == "UTC" { return FixedOffset(name) }
         guard name.utf8.count <= Self.nameBytesMax else { return nil }

@@ -18,8 +18,8 @@ struct SourceFrame: Hashable, Sendable {
 
 /// Looks up addresses in the program's debug information with `llvm-symbolizer` or `addr2line`.
 ///
-/// A separate process keeps the memory for the debug information out of the node. It starts at the first lookup
-/// and exits when it has been idle for a while.
+/// A separate process keeps the memory for the debug information out of the node. It starts at the first
+/// lookup and exits when it has been idle for a while.
 final class Symbolizer: Sendable {
     static let shared = Symbolizer()
 
@@ -80,8 +80,8 @@ final class Symbolizer: Sendable {
         }) { pause.park(micros: Self.idleMicros) }
     }
 
-    /// Both tools print each address, then a function and a `path:line` for each frame. The address 0 marks the
-    /// end of a query. Stops the process if the query fails.
+    /// Both tools print each address, then a function and a `path:line` for each frame. The address 0 marks
+    /// the end of a query. Stops the process if the query fails.
     private static func query(_ addresses: [UInt], _ state: inout State, _ deadline: UInt64) -> Bool {
         guard let socket = state.process?.socket else { return false }
         let request = (addresses + [0]).map { "0x\(String($0, radix: 16))\n" }.joined()

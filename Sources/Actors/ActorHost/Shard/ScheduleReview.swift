@@ -12,9 +12,9 @@ import TimerCore
 
 /// Corrects the due times of a shard's cron schedules after the rules of a time zone change.
 ///
-/// An actor corrects its own schedules when it wakes, but a hibernated actor would wake too late. So the review
-/// reads the schedules of all actors that have a timer, a few in each round, and wakes those that are affected.
-/// It runs when the shard starts to serve a partition, and whenever a zone file changes.
+/// An actor corrects its own schedules when it wakes, but a hibernated actor would wake too late. So the
+/// review reads the schedules of all actors that have a timer, a few in each round, and wakes those that are
+/// affected. It runs when the shard starts to serve a partition, and whenever a zone file changes.
 ///
 /// Sound to share: the mutable state is used only on the shard.
 final class ScheduleReview: @unchecked Sendable {
@@ -104,7 +104,8 @@ final class ScheduleReview: @unchecked Sendable {
 
     private static let hasWarned = Atomic<Bool>(false)
 
-    /// Checks the rule of a schedule that a turn sets. A rule that the actor already stores is always accepted.
+    /// Checks the rule of a schedule that a turn sets. A rule that the actor already stores is always
+    /// accepted.
     static func admit(_ schedule: Schedule, to actor: LiveActor) throws(ActorError) {
         let (rule, stored) = (schedule.rule, actor.schedules[schedule.name]?.rule)
         guard let zone = rule.timeZone, rule != stored else { return }
