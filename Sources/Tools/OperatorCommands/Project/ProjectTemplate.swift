@@ -148,6 +148,8 @@ package struct ProjectTemplate {
                 && rm -rf /var/lib/apt/lists/* \\
                 && useradd --system --uid 7420 apus && install -d -o apus /var/lib/apus
             COPY --from=build /app/.build/release/App /usr/local/bin/app
+            # The node uses this tool to report the file and line of a trap.
+            COPY --from=build /usr/bin/llvm-symbolizer /usr/local/bin/
             USER apus
             ENV APUS_DATA=/var/lib/apus APUS_LISTEN=0.0.0.0:7420
             EXPOSE 7420
