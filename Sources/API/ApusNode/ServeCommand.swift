@@ -24,11 +24,16 @@ struct ServeCommand: ParsableCommand {
         CommandLine.arguments.first?.split(separator: "/").last.map(String.init) ?? "serve"
     }
 
-    @Option(help: "The data directory. It is created if it does not exist. Environment: APUS_DATA.")
+    @Option(
+        help: ArgumentHelp(
+            "The data directory. It is created if it does not exist. Environment: APUS_DATA.",
+            valueName: "directory"))
     var data: String = Self.environment("APUS_DATA") ?? "./apus-data"
 
     @Option(
-        help: "The HOST:PORT to listen on for clients. Port 0 selects a free port. Environment: APUS_LISTEN.")
+        help: ArgumentHelp(
+            "The address to listen on for clients. Port 0 selects a free port. Environment: APUS_LISTEN.",
+            valueName: "host:port"))
     var listen = ListenAddress(argument: Self.environment("APUS_LISTEN") ?? "") ?? .standard
 
     @OptionGroup(title: "TLS") var secure: TLSOptions
@@ -53,7 +58,7 @@ struct ServeCommand: ParsableCommand {
 
     @Option(
         name: .customLong("idle-seconds"),
-        help: "Seconds of inactivity before an actor hibernates. Applies to all kinds.")
+        help: ArgumentHelp("The idle time before an actor hibernates, for all kinds.", valueName: "seconds"))
     var idleSeconds: Double?
 
     @Option(
@@ -66,14 +71,16 @@ struct ServeCommand: ParsableCommand {
 
     @Option(
         name: .customLong("log"),
-        help: "The log level: trace, debug, info, notice, warning, error or critical. Environment: APUS_LOG.")
+        help: ArgumentHelp(
+            "The log level: trace, debug, info, notice, warning, error or critical. Environment: APUS_LOG.",
+            valueName: "level"))
     var logLevel: Logger.Level = Self.environment("APUS_LOG").flatMap(Logger.Level.init(rawValue:)) ?? .notice
 
     @Option(
         name: .customLong("log-format"),
         help: ArgumentHelp(
             "The log format: text, or json for one object per line. Environment: APUS_LOG_FORMAT.",
-            valueName: "form"))
+            valueName: "format"))
     var logFormat: LogFormat =
         Self.environment("APUS_LOG_FORMAT").flatMap(LogFormat.init(rawValue:)) ?? .text
 

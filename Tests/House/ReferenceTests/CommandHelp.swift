@@ -21,7 +21,6 @@ struct CommandHelp: Decodable {
     var commandName: String
     var abstract: String?
     var discussion: String?
-    var defaultSubcommand: String?
     var subcommands: [CommandHelp]?
     var arguments: [Argument]?
 

@@ -14,7 +14,7 @@ struct CommandPageTests {
         let page = ReferencePage("cli")
         try page.expect(section: "overview", toBe: overview(of: root) + root.discussionLines)
         try page.expect(section: "common options", toBe: CommandHelp.Argument.table(common))
-        let commands = subcommands(of: OperatorCommand.self, root, path: "apus", omitting: common)
+        let commands = try subcommands(of: OperatorCommand.self, root, path: "apus", omitting: common)
         try page.expect(section: "commands", toBe: commands)
     }
 
@@ -68,7 +68,7 @@ struct CommandPageTests {
     private func subcommands(
         of parent: any ParsableCommand.Type, _ help: CommandHelp, path: String,
         omitting common: [CommandHelp.Argument]
-    ) -> [String] {
+    ) throws -> [String] {
         var lines: [String] = []
         for (command, help) in zip(parent.configuration.subcommands, help.subcommands ?? []) {
             let name = "\(path) \(help.commandName)"
@@ -80,12 +80,12 @@ struct CommandPageTests {
                     .replacing(/\s\[--(?:node <url>|access-token-file <file>|json)\]/, with: "")
                 lines += ["```", usage, "```", ""]
             }
-            if let subcommand = help.defaultSubcommand {
-                lines += ["The default subcommand is `\(subcommand)`.", ""]
+            if let subcommand = command.configuration.defaultSubcommand {
+                lines += try ["The default subcommand is `\(CommandHelp.of(subcommand).commandName)`.", ""]
             }
             lines += help.discussionLines
             lines += CommandHelp.Argument.table(help.documentedArguments.filter { !common.contains($0) })
-            lines += subcommands(of: command, help, path: name, omitting: common)
+            lines += try subcommands(of: command, help, path: name, omitting: common)
         }
         return lines
     }

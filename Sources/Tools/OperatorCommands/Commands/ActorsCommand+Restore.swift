@@ -28,7 +28,9 @@ extension ActorsCommand {
         @Flag(help: "Perform the restore instead of previewing it.")
         var yes = false
 
-        @Option(help: "The operator name to record in the run's history (default: $USER).")
+        @Option(
+            help: ArgumentHelp(
+                "The operator name to record in the run's history (default: $USER).", valueName: "name"))
         var by: String?
 
         func validate() throws {
