@@ -52,7 +52,7 @@ import WorkflowTrials
     }
 
     @Test func keysAndDeduplicationKeysAreComparedAsBytes() async throws {
-        try await withoutCrashes(Self.idle) { node in
+        try await withoutCrashes(expecting: 4, Self.idle) { node in
             var replies: Set<ActorReply> = []
             for key in ["caf\u{E9}", "cafe\u{301}", "caf\u{E9}", "cafe\u{301}"] {
                 let add = Operation.action("add", input: Payload("1"))
@@ -61,8 +61,7 @@ import WorkflowTrials
                 let send = Operation.send(queue: "numbers", body: Payload("1"), options: options)
                 replies.insert(try await node.perform("lab", "a", send))
             }
-            #expect(replies.count == 4)
-            return true
+            return replies.count
         }
     }
 
@@ -99,7 +98,8 @@ import WorkflowTrials
                     node.host.submit(request) { continuation.resume(returning: $0) }
                 }
             }
-            #expect(try await add(as: "ada") == .success(.output(Payload("1"))))
+            let first = try await add(as: "ada")
+            #expect(first == .success(.output(Payload("1"))))
             node.crash()
             #expect(try await add(as: "bob") == .failure(.idempotencyKeyReused))
             #expect(try await add(as: "ada") == .success(.output(Payload("1"))))

@@ -13,6 +13,7 @@ import WorkflowTrials
     @Test(arguments: ["announce", "planMany"])
     func anOversizedActionFailsAndChangesNothing(action: String) async throws {
         try await inWarehouse { node in
+            try await node.create("depot", "a")
             #expect(try await node.refusal(of: action, "17") == "message.too_large")
             #expect(try await node.count() == "0")
             #expect(node.store.namedSpaces.isDisjoint(with: [.event, .schedule]))
@@ -68,7 +69,9 @@ import WorkflowTrials
     func ephemeralStepsAreRecordedBeforeTheyFillARecord(version: FormatVersion) async throws {
         let script: Depot.Script = { workflow, _ in
             for page in 0..<5 {
-                let _: String = try await workflow.step("\(page)", ephemeral: true) { letters(3_500_000) }
+                let _: String = try await workflow.step("\(page)", timeout: nil, ephemeral: true) {
+                    letters(3_500_000)
+                }
             }
             return nil
         }
@@ -91,7 +94,8 @@ import WorkflowTrials
     }
 
     private static func fill(_ node: TrialNode<Warehouse>) async throws {
-        for _ in 0..<5 { try await node.send("depot", "a", "crates", "\"\(letters(3_500_000))\"") }
+        let send = ActorRequest.Operation.send(queue: "crates", body: Payload("\"\(letters(3_500_000))\""))
+        for number in 0..<5 { _ = try await node.perform("depot", "a", send, as: .key("\(number)")) }
         try await node.until("the crates are taken") { try await node.count() == "5" }
     }
 
@@ -100,7 +104,8 @@ import WorkflowTrials
         let filled = Mutex<MemoryStore?>(nil)
         try await inWarehouse(script: Self.importer) { node in
             try await Self.fill(node)
-            #expect(try await node.steer("depot", "a", .pause(reason: "")) == "done")
+            // With a key, because the nodes below reuse the sequence numbers of this node's session.
+            _ = try await node.perform("depot", "a", .steer(Steering(.pause(reason: ""))), as: .key("pause"))
             filled.withLock { $0 = node.store.reopened(crashAfter: nil) }
         }
         let before = try #require(filled.withLock { $0 })
