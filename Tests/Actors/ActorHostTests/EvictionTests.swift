@@ -33,7 +33,9 @@ import WorkflowTrials
 
     @Test("Busy actors do not keep eviction from reaching idle actors")
     func busyActorsAreSkipped() async throws {
-        let node = try HeldHost(liveActorsMax: 150)
+        let node = try HeldHost(liveActorsMax: 150) { workflow, _ in
+            _ = try await workflow.next("never", from: \.jobs)
+        }
         for key in 0..<140 {
             let request = ActorRequest.Operation.request(
                 queue: "asks", body: Payload(#""x""#), timeoutMillis: nil)
