@@ -12,6 +12,8 @@ struct Effects: Feature {
     private var resets: [Int] = []
     /// The calls that the last rewind or restart interrupted, until a check has verified them.
     private var interrupted: [MockServices.Effect] = []
+    /// The keys of the compensations of those calls. A rewind deletes them with the rest of the history.
+    private var discardedKeys: [String] = []
     /// The cancellation of the current execution, and how often `onCancel` had run before it.
     private var cancellation: (rollback: Bool, earlierHooks: Int)?
 
@@ -38,7 +40,11 @@ struct Effects: Feature {
         let current = actor.effects.filter { $0.offset >= firstEffect }.map(\.element)
         // A step that is still in flight, or that a crash interrupted, is recorded when an attempt ends.
         let inFlight = current.filter { $0.outcome == .inFlight }.map(\.key)
-        let ended = current.filter { $0.outcome != .lostInCrash && !inFlight.contains($0.key) }
+        if !interrupted.isEmpty {
+            discardedKeys += current.filter { $0.step == ServiceClient.compensationStep }.map(\.key)
+        }
+        let exempt = inFlight + discardedKeys
+        let ended = current.filter { $0.outcome != .lostInCrash && !exempt.contains($0.key) }
         try await checkHistory(contains: ended + interrupted, actor)
         let isChild = actor.key == ActorKeys.child
         let isRolledBack = actor.status == "cancelled" && (cancellation?.rollback == true || isChild)
@@ -54,7 +60,7 @@ struct Effects: Feature {
                 actor.list(Self.name).count == cancellation.earlierHooks + 1, "onCancel runs once",
                 "\(actor.list(Self.name).count - cancellation.earlierHooks) calls; \(actor.runSummary)")
         }
-        interrupted = []
+        if actor.status != "paused" { interrupted = [] }
         // The parent can restart the child at any time, so each of the child's calls is verified only once.
         if isChild {
             firstEffect =
@@ -102,7 +108,10 @@ struct Effects: Feature {
             return
         case .parentRepeated: return resets.append(effectCount)
         case .destroyed: interrupted = []
-        case .rewound, .restarted: interrupted = actor.effectsInFlight
+        case .rewound, .restarted:
+            interrupted = actor.effectsInFlight
+            let last = actor.effects.last { firstEffect <= $0.offset && $0.offset < effectCount }?.element
+            if actor.status == "paused", let last, last.outcome == .cutOff { interrupted.append(last) }
         }
         (firstEffect, cancellation) = (effectCount, nil)
         resets.append(effectCount)

@@ -16,7 +16,7 @@ struct IdempotencyKeys: Feature {
     }
 
     /// The last two keys are equal as Swift strings but have different bytes.
-    private static let keys = ["order-7", "caf\u{E9}", "cafe\u{301}"]
+    static let keys = ["order-7", "caf\u{E9}", "cafe\u{301}"]
 
     /// The first request under each key.
     private var known: [Int: String] = [:]

@@ -6,6 +6,8 @@ struct Queues: Feature {
         case send(Int)
         case sendWithPriority(Int)
         case sendDelayed(Int, seconds: Int)
+        /// `key` is an index into `IdempotencyKeys.keys`.
+        case sendDeduplicated(Int, key: Int)
         case sendFromActor(Int, to: String)
         /// A job that sleeps before it calls the service.
         case sendSleeping(Int, seconds: Int)
@@ -17,6 +19,8 @@ struct Queues: Feature {
     private var repeatable: Set<Int> = []
     private var sent: Set<Int> = []
     private var mayHaveEnded = false
+    /// The deduplication keys that have been used. The test does not use them after a destroy or an actor restore.
+    private var usedKeys: Set<Int>? = []
 
     static var targets: [String] { ActorKeys.workers }
 
@@ -25,6 +29,7 @@ struct Queues: Feature {
         return dice.pick([
             .send(id), .send(id), .send(id), .sendWithPriority(id), .sendDelayed(id, seconds: seconds),
             .sendFromActor(id, to: ""), .sendSleeping(id, seconds: seconds),
+            .sendDeduplicated(id, key: seconds % 3),
         ])
     }
 
@@ -36,6 +41,13 @@ struct Queues: Feature {
         case .sendDelayed(_, let seconds):
             options = #","delayMs":\#(seconds * 1_000)"#
             due += UInt64(seconds) * 1_000_000
+        case .sendDeduplicated(_, let key):
+            guard usedKeys != nil, !actor.hasEnded, !actor.isParked else { return }
+            options = #","dedupKey":"\#(IdempotencyKeys.keys[key])""#
+            if usedKeys?.insert(key).inserted == false {
+                try await actor.enqueue("jobs", Call(Self.self, operation).json, options: options)
+                return
+            }
         case .sendFromActor(let id, _):
             guard !actor.hasEnded, !actor.isParked else { return }
             let call = try Call(Self.self, .sendFromActor(id, to: actor.key))
@@ -71,7 +83,9 @@ struct Queues: Feature {
 
     mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
         switch event {
-        case .destroyed: self = Self()
+        case .destroyed:
+            self = Self()
+            usedKeys = nil
         case .parentRepeated: break
         case .rewound: repeatable = sent
         case .restarted: (required, repeatable, mayHaveEnded) = ([:], sent, false)
@@ -88,7 +102,7 @@ struct Queues: Feature {
         let processed = actor.list(Self.name)
         let unprocessed = required.filter { !processed.contains($0.key) && !backup.sent.contains($0.key) }
         required = backup.required.merging(backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
-        mayHaveEnded = backup.mayHaveEnded
+        (mayHaveEnded, usedKeys) = (backup.mayHaveEnded, nil)
         repeatable.formUnion(backup.repeatable)
         sent.formUnion(backup.sent)
     }
@@ -118,7 +132,7 @@ extension Queues.Operation {
     fileprivate var id: Int {
         switch self {
         case .send(let id), .sendWithPriority(let id), .sendDelayed(let id, _), .sendFromActor(let id, _),
-            .sendSleeping(let id, _):
+            .sendSleeping(let id, _), .sendDeduplicated(let id, _):
             id
         }
     }
