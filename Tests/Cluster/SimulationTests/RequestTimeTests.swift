@@ -12,10 +12,11 @@ import Testing
         var settings = SimulationSettings(seed: seed)
         settings.whole = WholePlan()
         settings.whole?.hasJobs = false
+        settings.whole?.pauseMicrosMax = 400_000
         settings.faults = .none
         settings.hasOperator = false
         settings.partitions = 4
-        settings.clients = 4
+        settings.clients = 5
         settings.extremes.latePercent = 0
         settings.recordsHistory = true
         settings.faultyMicros = end
@@ -38,31 +39,33 @@ import Testing
 
     @Test("No call waits more than one second beyond the failover", arguments: Fault.allCases)
     func failover(fault: Fault) throws {
-        var interrupted = 0
         for seed in 0..<(Budget.number("APUS_SIMULATION_FAILOVERS") ?? 1) {
             // Machine 0 bootstraps the cluster and usually leads it.
             let victim = Int(seed % 3)
-            var settings = Self.settings(seed, until: 12 * Self.second, fault.script(victim))
+            var settings = Self.settings(seed, until: 11 * Self.second, fault.script(victim))
             settings.extremes.refusesConnections = fault != .poweredOff
             let report = try Simulation.run(settings)
             let end = try #require(report.failoverEnds[victim], "seed \(seed)")
             try #require(Self.failure..<settings.faultyMicros - 2 * Self.second ~= end, "seed \(seed)")
-            let latest = report.history.filter { $0.calledAt < end && $0.client % 3 != 2 }.map(\.answeredAt)
-            print("\(fault), seed \(seed): failover until \(end) µs, its calls until \(latest.max() ?? 0) µs")
             // Every third client is configured to ignore the map for ten seconds at a time.
-            for call in report.history where call.client % 3 != 2 && call.calledAt < end + 2 * Self.second {
-                #expect(
-                    call.answeredAt <= max(end, call.calledAt) + Self.second,
-                    "seed \(seed): the failover ended at \(end), \(call)")
-                if call.answeredAt - call.calledAt > Self.second / 2 { interrupted += 1 }
+            let calls = report.callTimes.filter { $0.key % 3 != 2 }.values.joined()
+            var latest: UInt64 = 0
+            for call in calls where call.lowerBound < end + Self.second && call.upperBound > Self.failure {
+                let allowed = max(end, call.lowerBound) + Self.second
+                #expect(call.upperBound <= allowed, "seed \(seed): the failover ended at \(end)")
+                if call.lowerBound < end { latest = max(latest, call.upperBound) }
             }
+            #expect(calls.contains { $0.upperBound - $0.lowerBound > Self.second / 2 }, "seed \(seed)")
+            print("\(fault), seed \(seed): failover until \(end) µs, its calls until \(latest) µs")
         }
-        #expect(interrupted > 0)
     }
 
     @Test("Without a majority, a node responds to every request, also for the actors that it owns")
     func noMajority() throws {
-        let report = try Simulation.run(Self.settings(0, until: 20 * Self.second, [.stop([1, 2])]))
+        var settings = Self.settings(0, until: 18 * Self.second, [.stop([1, 2])])
+        settings.clients = 12
+        let report = try Simulation.run(settings)
+        #expect(report.uncommitted > 0)
         #expect(10 * Self.second...11 * Self.second ~= report.responseMicrosMax)
     }
 }

@@ -132,6 +132,10 @@ public struct SimulationReport: Hashable, Sendable {
     public var timedOut = 0
     /// The longest that a node took to respond to a request that does not wait for a workflow.
     public var responseMicrosMax: UInt64 = 0
+    /// Changes that a node failed because their owner could not commit.
+    public var uncommitted = 0
+    /// By client, when each call began and ended; empty unless the history is recorded.
+    public var callTimes: [Int: [ClosedRange<UInt64>]] = [:]
     /// By machine, when its first failover ended: the machine was down and in no in-sync set, and every
     /// partition had an owner.
     public var failoverEnds: [Int: UInt64] = [:]

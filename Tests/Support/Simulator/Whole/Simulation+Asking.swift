@@ -43,6 +43,7 @@ extension Simulation {
             switch effect {
             case .reply(let call, let result):
                 report.responseMicrosMax = max(report.responseMicrosMax, now - (call.receivedAt ?? now))
+                if result == .failure(.uncommitted) { report.uncommitted += 1 }
                 reply(result, to: call.id, of: call.end, index, process)
             case .submit(let attempt, let request):
                 let replies = node.replies

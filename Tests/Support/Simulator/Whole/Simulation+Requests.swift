@@ -84,6 +84,7 @@ extension Simulation {
         if let deadline = call.deadline, now > deadline + Self.tardinessMicros {
             checker.fail("A63: client \(index) has its answer from \(call.target) after its time was over")
         }
+        if settings.recordsHistory { report.callTimes[index, default: []].append(call.calledAt...now) }
         let reply: ActorReply
         do throws(ClientError) { reply = try result.get() } catch { return refused(error, call, index) }
         note("client \(index): \(call.target) answers request \(caller.number): \(reply)")
@@ -111,7 +112,7 @@ extension Simulation {
         case .dose: break
         case .job(let job): whole?.callers[index].jobs.append(job)
         }
-        events.plan(.clientTurn(index), at: now + chance(1_000...60_000))
+        events.plan(.clientTurn(index), at: now + chance(1_000...(whole?.plan.pauseMicrosMax ?? 1_000)))
     }
 
     private func count(_ reply: ActorReply, _ call: WholeCaller.Call, _ index: Int) {

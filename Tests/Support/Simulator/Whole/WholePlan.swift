@@ -28,6 +28,8 @@ public struct WholePlan: Hashable, Sendable {
     public var hasPoison = false
     /// Whether clients start jobs. Clients spend most of their time waiting for those.
     public var hasJobs = true
+    /// The longest pause of a client between a response and its next call.
+    public var pauseMicrosMax: UInt64 = 60_000
 
     public init() {}
 
