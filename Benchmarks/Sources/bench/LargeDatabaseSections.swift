@@ -1,6 +1,7 @@
 import Apus
 import ClientProtocol
 import Foundation
+import Identifiers
 import SQLiteDriver
 import Synchronization
 
@@ -14,7 +15,9 @@ struct Archive: DurableActor {
         let last = Query<Int> { try $0.db.first(Int.self, "SELECT max(id) FROM events") ?? 0 }
     }
 
-    let migrations = ([table] + (hasIndex.load(ordering: .relaxed) ? [index] : [])).map { SQL(text: $0) }
+    let migrations: [SQL] =
+        Archive.hasIndex.load(ordering: .relaxed)
+        ? [SQL(text: Archive.table), SQL(text: Archive.index)] : [SQL(text: Archive.table)]
 }
 
 extension Sections {
@@ -71,7 +74,7 @@ extension Sections {
         let increment = ActorRequest.Operation.action("increment", input: Payload("1"))
         for key in 0..<64 { _ = try await bench.perform("tally", "\(key)", increment) }
         let (calls, before) = (Samples(), ResidentMemory.megabytes)
-        let others = Task {
+        let others = Task { () async throws -> Double in
             var peak = before
             for round in 0... {
                 guard !Task.isCancelled else { break }
