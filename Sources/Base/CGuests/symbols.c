@@ -87,11 +87,19 @@ struct apus_symbolizer apus_symbolizer_start(const char *tool, bool is_llvm) {
     posix_spawn_file_actions_addclosefrom_np(&actions, 4);
 #endif
     const char *llvm[] = {
-        tool, "--addresses", "--no-demangle", "--no-debuginfod", "--output-style=GNU",
-        "--obj=/proc/self/fd/3", NULL};
+        tool, "--addresses", "--no-demangle", "--output-style=GNU", "--obj=/proc/self/fd/3", NULL};
     const char *gnu[] = {tool, "--addresses", "--functions", "--inlines", "--exe=/proc/self/fd/3", NULL};
+    // With DEBUGINFOD_URLS, both tools would ask a server for missing debug information.
+    size_t count = 0;
+    while (environ[count] != NULL) count++;
+    char *variables[count + 1];
+    size_t kept = 0;
+    for (size_t index = 0; index < count; index++) {
+        if (strncmp(environ[index], "DEBUGINFOD_", 11) != 0) variables[kept++] = environ[index];
+    }
+    variables[kept] = NULL;
     pid_t process;
-    if (posix_spawnp(&process, tool, &actions, NULL, (char **)(is_llvm ? llvm : gnu), environ) == 0) {
+    if (posix_spawnp(&process, tool, &actions, NULL, (char **)(is_llvm ? llvm : gnu), variables) == 0) {
         symbolizer = (struct apus_symbolizer){.socket = ends[0], .process = process};
     } else {
         close(ends[0]);

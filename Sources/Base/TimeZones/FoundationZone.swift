@@ -10,12 +10,20 @@ public struct FoundationZone: ZoneRules {
 
     /// Returns nil if Foundation does not know the name.
     public init?(_ name: String) {
+        guard !Self.isMalformedOffset(name) else { return nil }
         let known =
             TimeZone(identifier: name)
             ?? TimeZone.knownTimeZoneIdentifiers
             .first { $0.lowercased() == name.lowercased() }.flatMap { TimeZone(identifier: $0) }
         guard let known else { return nil }
         zone = known
+    }
+
+    /// Foundation traps on some malformed offsets while it holds the lock of its cache.
+    private static func isMalformedOffset(_ name: String) -> Bool {
+        guard ["GMT+", "GMT-", "UTC+", "UTC-"].contains(where: name.hasPrefix) else { return false }
+        let shape = String(name.dropFirst(4).map { $0.isASCII && $0.isNumber ? "9" : $0 == "." ? ":" : $0 })
+        return !["9", "99", "9999", "9:99", "99:99", "999999", "99:99:99"].contains(shape)
     }
 
     public func offset(at time: Int) -> Int {

@@ -79,7 +79,7 @@ struct ScheduleZoneTests {
         let count = 300
         for key in 0..<count { try await call(host, "plan", ["0 9 * * *", zone], key: key) }
         await host.settle()
-        #expect(wakeHours(store) == Array(repeating: 17, count: count))
+        #expect(wakeHours(store) == [UInt64](repeating: 17, count: count))
         try install("Etc/GMT+7")
         if residence == .nodeStopped {
             try await host.stop()
@@ -89,7 +89,9 @@ struct ScheduleZoneTests {
         } else {
             ScheduleReview.reloadZones(host.scheduleReviews)
         }
-        #expect(await eventually { [store] in wakeHours(store) == Array(repeating: 16, count: count) })
+        let corrected = [UInt64](repeating: 16, count: count)
+        await eventually { wakeHours(store) == corrected }
+        #expect(wakeHours(store) == corrected)
         for step in [Duration.hours(8), .hours(2)] {
             clock.advance(by: step)
             await host.settle()
@@ -104,7 +106,8 @@ struct ScheduleZoneTests {
         let error = await #expect(throws: ActorError.self) {
             try await call(host, "plan", ["0 9 * * *", name])
         }
-        #expect(error?.group == "schedule" && error?.message.contains("use an IANA name") == true)
+        #expect(error?.code == "invalid")
+        #expect(error?.message.contains("use an IANA name") == true)
         try await host.stop()
     }
 

@@ -118,4 +118,10 @@ struct ZoneTests {
         database.reload()
         #expect(hours() == 3)
     }
+
+    @Test("No prefix of an offset makes the lookup trap", arguments: ["UTC+05:30", "GMT-5.30", "GMT+0530"])
+    func incompleteOffsets(_ name: String) {
+        let found = (1...name.count).filter { ZoneDatabase.system.rules(for: String(name.prefix($0))) != nil }
+        #expect(found.contains(name.count) && !found.contains(4))
+    }
 }
