@@ -16,6 +16,7 @@ public struct AnnouncedRegistry: Registry {
     public let verifyAccount = VerifyAccount()
     public let verifyTeller = VerifyTeller()
     public let verifyAlarm: VerifyAlarm
+    public let verifyReminder = VerifyReminder()
 
     public init() { self.init(services: Services()) }
 
