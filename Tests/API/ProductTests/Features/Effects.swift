@@ -1,5 +1,3 @@
-import OperatorCommands
-
 /// Slow and failing services, and the invariants of all steps: keys, history, compensation and `onCancel`.
 struct Effects: Feature {
     enum Operation: Codable { case set(service: String, to: MockServices.Mode) }
@@ -21,7 +19,8 @@ struct Effects: Feature {
     static var closing: [Operation] { services.map { .set(service: $0, to: .normal) } }
 
     static func opening(_ dice: inout Dice) -> [Operation] {
-        services.filter { _ in dice.oneIn(3) }.map { .set(service: $0, to: .hanging) }
+        // The reservation comes first, so it would hide the later steps if it hung often.
+        services.filter { dice.oneIn($0 == "reserve" ? 6 : 2) }.map { .set(service: $0, to: .hanging) }
     }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
@@ -90,8 +89,8 @@ struct Effects: Feature {
 
     private func checkHistory(contains effects: [MockServices.Effect], _ actor: TestActor) async throws {
         var (missing, history) = (effects, "")
-        for query in ["", "?run=previous"] where !missing.isEmpty {
-            history += try await actor.world.get(actor.path + "/history" + query).description
+        for isPrevious in [false, true] where !missing.isEmpty {
+            history += try await actor.world.history(of: actor.key, previous: isPrevious)
             missing.removeAll { history.contains($0.key) }
         }
         guard let effect = missing.first else { return }

@@ -1,6 +1,9 @@
+import ActorHost
 import ArgumentParser
+import ClientProtocol
 import Foundation
 import HTTPCalls
+import Identifiers
 import NIOHTTP1
 import OperatorCommands
 
@@ -55,9 +58,33 @@ final class World {
     /// Reads the descriptions of all actors, which does not wake them.
     func refreshDescriptions(of keys: [String]) async throws {
         for key in keys {
-            let response = try await get(actor(key).path)
+            let response = try await inspect(key, .describe, route: "")
             try verify(response.isSuccess || response.status == 404, "an actor is readable", "\(response)")
             descriptions[key] = response.isSuccess ? response.body : nil
+        }
+    }
+
+    /// Returns the history of an actor's current or previous execution as text.
+    func history(of key: String, previous: Bool) async throws -> String {
+        let route = previous ? "/history?run=previous" : "/history"
+        return try await inspect(key, previous ? .previousHistory : .history, route: route).description
+    }
+
+    /// Checks make most of the requests, so on a single node they skip HTTP and ask its host directly.
+    private func inspect(
+        _ key: String, _ operation: ActorRequest.Operation, route: String
+    ) async throws -> Response {
+        guard !deployment.isCluster, let host = deployment.hosts.first,
+            let address = ActorAddress(path: "subject/\(key)")
+        else { return try await get(actor(key).path + route) }
+        let reply: ActorReply
+        do { reply = try await host.perform(ActorRequest(target: address, operation: operation)) } catch {
+            return Response(status: error.code == "not_found" ? 404 : 500, body: .string(error.message))
+        }
+        switch reply {
+        case .document(let json), .output(let json):
+            return Response(status: 200, body: try JSONValue(json.bytes))
+        default: throw Violation("an actor is readable", "\(reply)")
         }
     }
 
