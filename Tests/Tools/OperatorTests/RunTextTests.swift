@@ -139,7 +139,7 @@ struct RunTextTests {
                 + #""strikes":[{"at":"2026-11-23T03:44:58.500Z","reason":"the code of run: overflow"},"#
                 + #"{"at":"2026-11-23T03:44:59.500Z","reason":"turn \"add\": overflow"}]"#,
             "",
-            #"  because     turn "add": overflow"#
+            #"  reason      turn "add": overflow"#
         ),
         (
             #""status":"quarantined","since":"2026-11-23T03:44:59.500Z","reason":"turn \"add\": overflow","#
