@@ -118,7 +118,7 @@ private final class EchoingAdministration: ClusterAdministration {
             let http = try await running.connect()
             let cluster = try await http.ask("GET", "/cluster")
             #expect(
-                cluster.status == 200 && cluster.body.hasPrefix(#"{"member":false,"message":"this node was"#))
+                cluster.status == 200 && cluster.body.hasPrefix(#"{"member":false,"message":"this node is"#))
             let refused = try await http.ask("POST", "/cluster/init", "{}")
             #expect(refused.status == 409 && refused.body.contains("start it with --mesh"))
         }

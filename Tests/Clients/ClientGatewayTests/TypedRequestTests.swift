@@ -33,8 +33,8 @@ struct TypedRequestTests {
             ("/actors/counter/a/queues/requests", #"{"body":1,"delay":5}"#, #"did you mean \"delayMs\""#),
             ("/actors/counter/a/queues/requests", #"{"Body":1}"#, #"did you mean \"body\""#),
             ("/actors/counter/a/queues/requests", #"{"body":1,}"#, "trailing comma"),
-            ("/actors/counter/a/actions/incremnet", "1", #"there is \"increment\""#),
-            ("/actors/Counter/a/actions/echo", "1", #"there is \"counter\""#),
+            ("/actors/counter/a/actions/incremnet", "1", #"did you mean \"increment\""#),
+            ("/actors/Counter/a/actions/echo", "1", #"did you mean \"counter\""#),
         ])
     func mistakes(path: String, body: String, sentence: String) async throws {
         try await RunningGateway.with { running in
