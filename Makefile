@@ -63,7 +63,8 @@ test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEA
 	./Scripts/test-upgrade .build/debug
 
 api-check: deps ## Fail if the public API breaks programs written for LAST_RELEASE
-	swift package diagnose-api-breaking-changes $(LAST_RELEASE) $(addprefix --targets ,$(PUBLIC_MODULES))
+	@./Scripts/install-missing python3
+	./Scripts/check-api $(LAST_RELEASE) $(PUBLIC_MODULES)
 
 docs: deps ## Build the API reference in .build/docs
 	APUS_DOCS=1 swift package --allow-writing-to-directory .build/docs generate-documentation \
