@@ -28,7 +28,7 @@ extension Workflow {
         return try record(of: name).value(of: result, as: Value.self)
     }
 
-    /// The same, for an effect that receives its attempt.
+    /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
@@ -58,7 +58,7 @@ extension Workflow {
         return try record(of: name).value(of: result, as: Value.self)
     }
 
-    /// The same, for an effect that receives its attempt.
+    /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
@@ -88,7 +88,7 @@ extension Workflow {
                 rollback: Self.undoing(rollback), rollsBackFailure: rollbackOnFailure))
     }
 
-    /// The same, for an effect that receives its attempt.
+    /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     public mutating func step(
         _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
