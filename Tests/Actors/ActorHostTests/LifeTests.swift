@@ -167,7 +167,7 @@ struct LifeTests {
             try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
             node.effects.note("release")
             for _ in 0..<10 { await node.host.ready() }
-            return [gone, try await node.call("lab", "a", "count")]
+            return [gone ?? "found", try await node.call("lab", "a", "count")]
         }
     }
 

@@ -95,7 +95,7 @@ struct TombstoneTests {
 
     @Test("A13 A2: the memory is listed nowhere and ends after 24 hours; without one nothing is left")
     func expiry() async throws {
-        try await withoutCrashes(Self.idle) { node in
+        try await withoutCrashes(expecting: "actor.not_found" as String?, Self.idle) { node in
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             func isStored() -> Bool {
                 let partition = node.store.identity.ring.partition(of: address)
