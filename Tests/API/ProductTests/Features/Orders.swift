@@ -20,6 +20,8 @@ struct Orders: Feature {
         case signal(approved: Bool)
     }
 
+    private static let headStart = Duration.milliseconds(1)
+
     static var targets: [String] { [ActorKeys.order] }
 
     static func opening(_ dice: inout Dice) -> [Operation] {
@@ -42,7 +44,9 @@ struct Orders: Feature {
             guard actor.exists else { return try await actor.create(Self.self, order) }
             let input = try Call(Self.self, order).json
             try await actor.command("restart", #"{"input":\#(input)}"#, event: .restarted)
-        case .signal(let approved): try await actor.enqueue("signals", "\(approved)")
+        case .signal(let approved):
+            try await actor.deployment.advance(by: Self.headStart)
+            try await actor.enqueue("signals", "\(approved)")
         }
     }
 
@@ -72,7 +76,7 @@ struct Orders: Feature {
             }
             let abort = Branch<Subject, Bool>("abort") { branch in
                 // Lets the payment win unless its service hangs.
-                try await branch.sleep("head-start", for: .milliseconds(1))
+                try await branch.sleep("head-start", for: headStart)
                 return try await branch.next("wait", from: \.signals).body
             }
             _ = try await workflow.race("race", pay, abort)
