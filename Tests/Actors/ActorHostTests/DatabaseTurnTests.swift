@@ -183,7 +183,7 @@ struct DatabaseTurnTests {
         }
         #expect(
             seen == [
-                #""refused""#, #""ended""#, "internal.internal_error", #"[{"copies":3,"title":"Emma"}]"#,
+                #""refused""#, #""ended""#, "database.limit", #"[{"copies":3,"title":"Emma"}]"#,
                 "[3,6]", #"{"changes":1}"#,
             ])
     }

@@ -94,6 +94,10 @@ extension LiveActor {
             guard bytes + error.message.utf8.count > RecordedValue.bytesMax else { return error }
             return .tooLarge("the error of \(what)", limit: RecordedValue.bytesMax)
         }
+        // The limit on a turn's changes applies after the actor's code has returned, so it cannot handle it.
+        if let error = error as? DatabaseError, error.reason == .limit {
+            return ActorError(error.reason.rawValue, error.message, group: "database")
+        }
         let failure = failureRecord(of: error)
         shard.logger.error("\(what) of \(address) failed: \(failure.type): \(failure.message)")
         return .internalError
