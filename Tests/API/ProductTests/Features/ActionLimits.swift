@@ -5,9 +5,9 @@ import OperatorCommands
 /// typed error and changes nothing.
 struct ActionLimits: Feature {
     enum Limit: String, Codable, CaseIterable {
-        case state, scheduleInput, scheduleCount, message, messageCount, databaseChange
+        case state, scheduleInput, scheduleCount, message, messageCount, messageBytes, databaseChange
         /// Values that are each within their limit and together reach the limit of a journal record.
-        case recordOfSchedules, recordOfEvents, recordOfMessages
+        case recordOfSchedules, recordOfEvents
     }
 
     enum Operation: Codable {
@@ -60,7 +60,7 @@ struct ActionLimits: Feature {
         case .recordOfSchedules: try schedule(record, bytes: 60_000, &turn)
         case .message: send(1, bytes: near(64 << 10, by: 10), &turn)
         case .messageCount: send(near(1_000, by: 30), bytes: 1, &turn)
-        case .recordOfMessages: send(isAbove ? record : 100, bytes: 60_000, &turn)
+        case .messageBytes: send(near(69, by: 3), bytes: 60_000, &turn)
         case .recordOfEvents:
             for _ in 0..<record { turn.broadcast(\.page, filler(60_000)) }
         case .databaseChange:
