@@ -16,6 +16,7 @@ struct ProductTests {
         let minutes = Self.setting("MINUTES").flatMap { Double($0) }
         let chosenSeed = Self.setting("SEED").flatMap { UInt64($0) }
         let features = Self.setting("FEATURES")?.split(separator: ",").map(String.init)
+        let chosenFeatures = Self.setting("FEATURES").map { " FEATURES=\($0)" } ?? ""
         let shrinkSeconds = Self.setting("SHRINK_SECONDS").flatMap { Int($0) } ?? 60
         let share = Self.setting("NODES") == nil ? 0.5 : 1
         let deadline = ContinuousClock.now + .seconds((minutes ?? (chosenSeed == nil ? 1.5 : 0)) * 60 * share)
@@ -31,7 +32,9 @@ struct ProductTests {
             if let finding = try await ScriptRunner.run(script) {
                 if reported.insert(finding.violation.invariant).inserted {
                     let shrunk = try await ScriptRunner.shrink(finding, until: .now + .seconds(shrinkSeconds))
-                    Issue.record("\(shrunk)\nTo repeat: make test-product SEED=\(script.seed) NODES=\(nodes)")
+                    Issue.record(
+                        "\(shrunk)\nTo repeat: make test-product SEED=\(script.seed) NODES=\(nodes)\(chosenFeatures)"
+                    )
                 } else {
                     print("Seed \(script.seed) also violates: \(finding.violation)")
                 }

@@ -33,8 +33,8 @@ struct Databases: Feature {
             if try await actor.call(Self.self, operation) { rows.removeAll { $0 % divisor == 0 } }
         case .insertAsOperator(let id):
             guard actor.exists, !actor.isParked else { return }
-            let body =
-                #"{"sql":"INSERT INTO entry VALUES (?, randomblob(50000))","parameters":[\#(id)],"write":true}"#
+            let sql = "INSERT INTO entry VALUES (?, randomblob(50000))"
+            let body = #"{"sql":"\#(sql)","parameters":[\#(id)],"write":true}"#
             let response = try await actor.post("database/query", body)
             try verify(response.isSuccess, "an operator can write SQL", "\(response)")
             rows.append(id)

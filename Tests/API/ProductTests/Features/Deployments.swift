@@ -1,6 +1,6 @@
 import OperatorCommands
 
-/// New code for a worker that waits at the start of a loop iteration. It must fit however the old process ended.
+/// New code for a worker that waits at the start of a loop iteration. It must also fit after a crash.
 struct Deployments: Feature {
     enum Operation: Codable { case deployAndRollBack }
 

@@ -19,7 +19,7 @@ struct Queues: Feature {
     private var repeatable: Set<Int> = []
     private var sent: Set<Int> = []
     private var mayHaveEnded = false
-    /// The deduplication keys that have been used. The test does not use them after a destroy or an actor restore.
+    /// The deduplication keys in use; nil after a destroy or an actor restore, which may forget them.
     private var usedKeys: Set<Int>? = []
 
     static var targets: [String] { ActorKeys.workers }

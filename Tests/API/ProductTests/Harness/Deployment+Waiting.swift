@@ -44,7 +44,7 @@ extension Deployment {
         }
     }
 
-    /// Advances the virtual time. The steps do not depend on timers, so all runs of a script see the same times.
+    /// Advances the virtual time in fixed steps, so that all runs of a script see the same times.
     func advance(by duration: Duration) async throws {
         var (remaining, step) = (duration, Hibernation.idleTimeout * 2)
         while remaining > .zero {

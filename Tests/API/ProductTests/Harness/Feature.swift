@@ -29,7 +29,7 @@ protocol Feature: Sendable {
 
     /// Sends an operation to the product, checks the response and updates the model.
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws
-    /// Compares the idle actor with the model after every line. It can run repeatedly and must not wake actors.
+    /// Compares the idle actor with the model after every line. It may be repeated and must not wake it.
     mutating func check(_ actor: TestActor) async throws
     /// Updates the model after a management command that another feature issued.
     mutating func handle(_ event: ActorEvent, _ actor: TestActor)

@@ -92,7 +92,7 @@ final class World {
         try await exchange(.GET, path, body: "", headers: [], token: token)
     }
 
-    /// Sends a request as a well-behaved client does: with an idempotency key, and again after a node failure.
+    /// Sends a request with an idempotency key, and retries it after a node failure.
     func send(
         _ method: HTTPMethod, _ path: String, _ body: String = "", idempotencyKey: String? = nil,
         token: String = Deployment.operatorToken
