@@ -203,7 +203,8 @@ final class PartitionTables: Sendable {
         if !DurableFile.exists(directory) { try DurableFile.createDirectory(directory, syncName: false) }
         // A log that outlived its database in a power failure must not be taken for the new one's.
         try DurableFile.remove(path + "-wal")
-        try DurableFile.replace(path, with: template, syncName: false)
+        let version = use.markedVersion.load(ordering: .acquiring)
+        try DurableFile.replace(path, with: StateFile.marking(template, with: version), syncName: false)
         contents.isPresent = true
         contents.isNameUnsynced = true
     }

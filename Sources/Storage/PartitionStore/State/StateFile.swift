@@ -56,6 +56,14 @@ final class StateFile {
         return bytes
     }
 
+    /// The template with its version raised, so that a new file needs no transaction for its mark.
+    static func marking(_ template: [UInt8], with version: UInt8) -> [UInt8] {
+        var bytes = template
+        // SQLite's file header stores `user_version` as a big-endian integer in bytes 60 to 63.
+        bytes[63] = max(bytes[63], version)
+        return bytes
+    }
+
     /// Opens an existing file.
     /// - Parameter isUnchanging: the file belongs to a backup or a snapshot, and is only read.
     init(path: String, what: String, isUnchanging: Bool = false) throws(StoreError) {
