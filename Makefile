@@ -51,7 +51,7 @@ test: deps lint ## Check the style, build, and run all tests
 	./Scripts/run-tests
 
 test-fast: deps ## Run only the pure test suites, in parallel
-	swift test --disable-xctest --parallel --filter '$(FAST_TESTS)'
+	swift test --disable-xctest --parallel --filter '$(FAST_TESTS)' --skip '^ConsensusCoreTests\.SimulationTests'
 
 test-product: deps ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \

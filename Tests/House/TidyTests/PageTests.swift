@@ -90,15 +90,15 @@ struct PageTests {
     }
 
     @Test func madeUpPages() {
-        let guide = source("# A guide\n\n## What `it` does, and how\n", path: "docs/gossip.md")
-        let pages = PageLinks([guide]) { $0 == "docs/gossip.md" || $0 == "deploy" }
+        let guide = source("# A guide\n\n## What `it` does, and how\n", path: "docs/README.md")
+        let pages = PageLinks([guide]) { $0 == "docs/README.md" || $0 == "deploy" }
         let links = { (text: String) in
             pages.brokenLinks(in: self.source(text, path: "docs/README.md")).count
         }
-        let good = "[a](gossip.md) [b](gossip.md#what-it-does-and-how) [c](../deploy) [d](https://a.b/c)"
+        let good = "[a](README.md) [b](README.md#what-it-does-and-how) [c](../deploy) [d](https://a.b/c)"
         #expect(links(good) == 0)
-        #expect(links("[a](gossip) [b](gossip.md#why) [c](deploy)") == 3)
-        #expect(pages.unknownPages(in: source("// See `gossip.md`, docs/gossip.md.")).isEmpty)
+        #expect(links("[a](README) [b](README.md#why) [c](deploy)") == 3)
+        #expect(pages.unknownPages(in: source("// See `README.md`, docs/README.md.")).isEmpty)
         #expect(pages.unknownPages(in: source("// See `protocol.md` 2.5")).count == 1)
     }
 
