@@ -76,6 +76,10 @@ extension ActorHost {
                 "apus_runs_ended_total", .counter, "Finished runs, by status.", Double(count),
                 labels: ["status": status])
         }
+        return figures + Self.counterFigures(of: total)
+    }
+
+    private static func counterFigures(of total: HostCounters) -> [NodeFigure] {
         let counters: [(String, String, UInt64)] = [
             ("apus_records_total", "Log records written for turns, steps and waits.", total.records),
             ("apus_requests_total", "Requests to actors, from clients and other nodes.", total.requests),
@@ -101,7 +105,7 @@ extension ActorHost {
                 total.messagesUndelivered
             ),
         ]
-        return figures + counters.map { NodeFigure($0.0, .counter, $0.1, Double($0.2)) }
+        return counters.map { NodeFigure($0.0, .counter, $0.1, Double($0.2)) }
     }
 }
 

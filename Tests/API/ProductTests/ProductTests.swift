@@ -33,7 +33,7 @@ struct ProductTests {
                 if reported.insert(finding.violation.invariant).inserted {
                     let shrunk = try await ScriptRunner.shrink(finding, until: .now + .seconds(shrinkSeconds))
                     Issue.record(
-                        "\(shrunk)\nTo repeat: make test-product SEED=\(script.seed) NODES=\(nodes)\(chosenFeatures)"
+                        "\(shrunk)\nRun: make test-product SEED=\(script.seed) NODES=\(nodes)\(chosenFeatures)"
                     )
                 } else {
                     print("Seed \(script.seed) also violates: \(finding.violation)")

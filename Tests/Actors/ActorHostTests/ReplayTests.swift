@@ -117,7 +117,7 @@ struct ReplayTests {
             try await workflow.step("step") { log.note("step") }
             if fails { throw Oops("on purpose") }
         }
-        // Three actions, the status, the failure, the number of later effects, and whether the step is recorded.
+        // Three actions, status, failure, number of later effects, and whether the step is recorded.
         let completed = ["1", "2", "3", "completed", "", "0", "true"]
         let failed = ["1", "2", "3", "failed", "on purpose", "0", "true"]
         try await inAllWays(expecting: completed + failed, script) { node in

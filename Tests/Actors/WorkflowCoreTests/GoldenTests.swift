@@ -183,8 +183,8 @@ struct GoldenTests {
     }
 
     @Test func foreignVersionsAndTags() {
-        #expect(throws: WireError.version(what: "history entry", found: 9, newest: 8)) {
-            try HistoryEntry.decode([9] + Self.head.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 10, newest: 9)) {
+            try HistoryEntry.decode([10] + Self.head.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.head(.race) + [16, 1])
@@ -207,7 +207,7 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.head + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 9, newest: 6)) {
+        #expect(throws: WireError.version(what: "run record", found: 9, newest: 7)) {
             try RunRecord.decode([9])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {

@@ -33,6 +33,8 @@ struct FuzzTests {
         "MeshTransport/Certificates/JoinExchange": "JoinExchange",
         "ClusterHost/PeerCall": "PeerCall",
         "ClusterHost/PeerCall+Coding": "PeerAnswer",
+        "ClusterHost/PeerExchange": "PeerCall",
+        "PlacementCore/FormatStatus": "FormatStatus",
         "ClusterHost/MailFrame": "MailFrame",
         "ClusterMembership/Files/MembershipFile": "MembershipFile",
         "ClusterMembership/Files/PeersFile": "PeersFile",

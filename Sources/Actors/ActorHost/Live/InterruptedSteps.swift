@@ -20,7 +20,8 @@ struct InterruptedSteps {
     func clause(run: [UInt8], _ life: RunLife) -> String {
         guard !entries.isEmpty else { return "" }
         let steps = entries.prefix(Self.listedMax).map { entry in
-            "\"\(entry.path)\" (idempotency key \(entry.idempotencyKey(run: life.stepName(run, entry.sequence))))"
+            let key = entry.idempotencyKey(run: life.stepName(run, entry.sequence))
+            return "\"\(entry.path)\" (idempotency key \(key))"
         }
         let more = entries.count > Self.listedMax ? " and \(entries.count - Self.listedMax) more" : ""
         return "; interrupted steps, outcome unknown: " + steps.joined(separator: ", ") + more

@@ -126,7 +126,7 @@ extension LiveActor {
     /// Tells the operator what happens to child runs whose `start` is executed again.
     private var childRunClause: String {
         shard.store.formatVersion >= .v3
-            ? "; any child run is restarted when the run starts it again, unless a release before 0.3 created it"
+            ? "; a child run is restarted when this run starts it again, unless it predates release 0.3"
             : "; any child run that exists already keeps its input and its result"
     }
 

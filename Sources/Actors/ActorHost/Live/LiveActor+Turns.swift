@@ -188,7 +188,7 @@ extension LiveActor {
     }
 
     /// Puts a message into the mailbox; nil if the queue is full.
-    /// - Parameter identity: that of the request which sent it. A key distinguishes messages with equal bodies.
+    /// - Parameter identity: the sending request. Its key distinguishes messages with equal bodies.
     func enqueue(
         _ message: OutgoingMessage, requester: [UInt8]?, identity: RequestIdentityID? = nil
     ) -> QueuedMessage? {

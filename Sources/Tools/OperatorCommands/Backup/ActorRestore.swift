@@ -182,7 +182,7 @@ extension ActorImage {
                 be repeated
                 """)
             lines.append(
-                "they reuse their idempotency keys, even for new messages, until `apus runs restart`")
+                "they keep their idempotency keys until the run takes a different message")
         }
         lines += [
             run?.status.hasEnded == true
@@ -190,7 +190,7 @@ extension ActorImage {
                 : "newer messages that are waiting or in progress will be delivered to the restored run",
             """
             newer messages that the run has finished lose their effects and will not be delivered again; \
-            resend them with new idempotency keys
+            if you resend them with new keys, their steps get new idempotency keys too
             """,
         ]
         return lines + items.compactMap(\.openCall).map { "its pending call to \($0) will be repeated" }

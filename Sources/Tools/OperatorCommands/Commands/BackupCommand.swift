@@ -190,8 +190,8 @@ struct BackupCommand: AsyncParsableCommand {
             guard !book.grants.isEmpty else { return [] }
             return [
                 """
-                access tokens restored: \(book.grants.count); any that you revoked after the backup are valid \
-                again, check `apus tokens list`
+                access tokens restored: \(book.grants.count); any that you revoked after the backup are \
+                valid again, check `apus tokens list`
                 """
             ]
         }

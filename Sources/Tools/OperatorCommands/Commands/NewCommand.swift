@@ -12,7 +12,7 @@ struct NewCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The Git URL or local path of Apus. The default is the checkout that this command was built from.",
+            "The Git URL or local path of Apus. The default is the checkout that apus was built from.",
             valueName: "url-or-path"), completion: .directory)
     var apus: String?
 
