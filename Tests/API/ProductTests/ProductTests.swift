@@ -32,9 +32,8 @@ struct ProductTests {
             if let finding = try await ScriptRunner.run(script) {
                 if reported.insert(finding.violation.invariant).inserted {
                     let shrunk = try await ScriptRunner.shrink(finding, until: .now + .seconds(shrinkSeconds))
-                    Issue.record(
-                        "\(shrunk)\nRun: make test-product SEED=\(script.seed) NODES=\(nodes)\(chosenFeatures)"
-                    )
+                    let command = "make test-product SEED=\(script.seed) NODES=\(nodes)\(chosenFeatures)"
+                    Issue.record("\(shrunk)\nTo repeat: \(command)")
                 } else {
                     print("Seed \(script.seed) also violates: \(finding.violation)")
                 }
