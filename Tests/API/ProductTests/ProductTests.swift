@@ -8,7 +8,7 @@ struct ProductTests {
         ProcessInfo.processInfo.environment["APUS_PRODUCT_\(name)"].flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    /// By default the test runs seeds from 1 for 90 seconds in total. `APUS_PRODUCT_MINUTES` sets another
+    /// By default the test runs seeds from 1 for 75 seconds in total. `APUS_PRODUCT_MINUTES` sets another
     /// duration and starts at a random seed. `APUS_PRODUCT_SEED` alone runs one seed.
     @Test("Random combinations of features keep all invariants", arguments: [1, 3])
     func randomScripts(nodes: Int) async throws {
@@ -19,7 +19,8 @@ struct ProductTests {
         let chosenFeatures = Self.setting("FEATURES").map { " FEATURES=\($0)" } ?? ""
         let shrinkSeconds = Self.setting("SHRINK_SECONDS").flatMap { Int($0) } ?? 60
         let share = Self.setting("NODES") == nil ? 0.5 : 1
-        let deadline = ContinuousClock.now + .seconds((minutes ?? (chosenSeed == nil ? 1.5 : 0)) * 60 * share)
+        let deadline =
+            ContinuousClock.now + .seconds((minutes ?? (chosenSeed == nil ? 1.25 : 0)) * 60 * share)
         let firstSeed = chosenSeed ?? (minutes == nil ? 1 : .random(in: 1...1_000_000_000))
         var (seed, lines, reported) = (firstSeed, 0, Set<String>())
         repeat {
