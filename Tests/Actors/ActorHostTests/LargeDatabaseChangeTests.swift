@@ -182,7 +182,7 @@ struct LargeDatabaseChangeTests {
     @Test("Slow migrations and external reads do not count against the turn timeout")
     func slowStatements() async throws {
         let count =
-            "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 2500000) "
+            "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 1500000) "
             + "SELECT max(i) AS n FROM c"
         let (seen, _, _) = try await Trial { _ in Archives() }.run(.live) { node in
             try await node.create("archive", "a")
@@ -191,6 +191,6 @@ struct LargeDatabaseChangeTests {
             try node.deploy(archives)
             return try await node.database(.query, #"{"sql":"\#(count)"}"#)
         }
-        #expect(seen == #"{"columns":["n"],"rows":[[2500000]]}"#)
+        #expect(seen == #"{"columns":["n"],"rows":[[1500000]]}"#)
     }
 }

@@ -97,7 +97,7 @@ import Testing
         let unasked = sentence { () throws(StoreError) in
             try PartitionStore.open(StoreConfiguration(directory: scratch.sub("member")))
         }
-        #expect(unasked.contains("of node 2") && unasked.contains("--mesh"))
+        #expect(unasked.contains("belongs to node 2") && unasked.contains("--mesh"))
         for other in [try Self.member(8), try Self.member(node: 8), try Self.member(store: 8)] {
             let text = sentence { () throws(StoreError) in try Self.open(scratch.sub("member"), as: other) }
             #expect(text.contains("two data directories were mixed"))
