@@ -29,7 +29,10 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     /// }
     /// ```
     public func error<Failure: Error & Codable>(as type: Failure.Type) -> Failure? {
-        guard let value, value.type == String(reflecting: type) else { return nil }
+        // The module is ignored, so that a replay takes the same path after a module is renamed.
+        guard let value,
+            value.type.drop(while: { $0 != "." }) == String(reflecting: type).drop(while: { $0 != "." })
+        else { return nil }
         return try? PayloadCoding.decode(type, from: value.json)
     }
 

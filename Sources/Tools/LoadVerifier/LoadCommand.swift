@@ -91,8 +91,8 @@ public struct LoadCommand: AsyncParsableCommand {
     @Option(
         help: ArgumentHelp(
             """
-            The URL of the nodes' mock services (outside-world). Timers call them, and the recorded \
-            effects are verified.
+            The URL of the nodes' mock services (outside-world). Each timer calls them when it fires, and \
+            apus-load verifies the recorded calls.
             """,
             valueName: "url"))
     var outside: NodeLocation?

@@ -32,8 +32,8 @@ package struct VerifiedLedger: Hashable, Sendable, Decodable {
             entries: account.entries.count, sum: account.balance - VerifiedAccount.opening)
         guard self != expected else { return }
         let sentence =
-            "\(name): expected \(expected.entries) rows with \(expected.sum) in its database, found "
-            + "\(entries) with \(sum)"
+            "\(name): expected \(expected.entries) database rows that sum to \(expected.sum), found "
+            + "\(entries) that sum to \(sum)"
         if entries < expected.entries { verdict.lose(sentence) } else { verdict.double(sentence) }
     }
 }

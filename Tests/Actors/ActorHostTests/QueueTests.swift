@@ -151,7 +151,7 @@ struct QueueTests {
             var seen: [String] = []
             for key in ["old", "young", "old"] {
                 do {
-                    let reply = try await node.perform("lab", "a", ask("again", nil), as: .key(key))
+                    let reply = try await node.perform("lab", "a", ask(key, nil), as: .key(key))
                     if case .completed(let text) = reply { seen.append(text.text) }
                 } catch let error as ActorError { seen.append("\(error.group).\(error.code)") }
                 node.crash()

@@ -45,7 +45,7 @@ struct ChainVerifier {
                 throw damage("row \(lastRow.sequence + 1) is missing")
             }
             guard header.previousHash == lastRow.hash else {
-                throw damage("row \(header.sequence) does not follow the previous row")
+                throw damage("row \(header.sequence) does not contain the hash of the previous row")
             }
         } else {
             firstSequence = header.sequence
