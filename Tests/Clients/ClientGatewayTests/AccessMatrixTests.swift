@@ -77,7 +77,6 @@ struct AccessMatrixTests {
         ("POST", "/actors/counter/a/queues/requests", #"{"body":1}"#, ["call", "operate"]),
         ("POST", "/actors/counter/a/database/query", #"{"sql":"SELECT 1"}"#, ["read", "operate"]),
         ("POST", "/actors/counter/a/database/query", #"{"sql":"DROP","write":true}"#, ["operate"]),
-        ("POST", "/actors/counter/a/database/query", #"{"write":false,"write":true}"#, ["operate"]),
         ("POST", "/actors/counter/a/pause", "{}", ["operate"]),
         ("POST", "/actors?command=pause&kind=counter", "{}", ["operate"]),
         ("POST", "/actors/counter/a/actions/apus:pause", "{}", ["operate"]),
@@ -113,6 +112,19 @@ struct AccessMatrixTests {
                     }
                 }
             }
+        }
+    }
+
+    @Test("A read token cannot hide a write behind a duplicate member")
+    func duplicateMember() async throws {
+        try await Self.with { running, make in
+            let token = try await make(#"{"may":["read"]}"#)
+            let http = try await running.connect()
+            let answer = try await http.ask(
+                "POST", "/actors/counter/a/database/query", #"{"sql":"DROP","write":false,"write":true}"#,
+                headers: [Self.bearer(token)])
+            #expect(answer.status == 400, "\(answer.body)")
+            try await http.close()
         }
     }
 

@@ -53,7 +53,7 @@ struct Trap: Sendable {
         guard let frames = symbolizer.frames(at: addresses, deadline: deadline), !frames.isEmpty else {
             trap.place =
                 Self.list(addresses.map(SourceFrame.init(exported:)), count: 8)
-                + " (to see files and lines, use an unstripped binary and install llvm-symbolizer or addr2line)"
+                + " (file names require an unstripped binary, and llvm-symbolizer or addr2line)"
             return trap
         }
         if let first = frames.first?.function, first.hasPrefix(Self.checkPrefix) {
