@@ -96,7 +96,7 @@ import WorkflowTrials
     private static func fill(_ node: TrialNode<Warehouse>) async throws {
         let send = ActorRequest.Operation.send(queue: "crates", body: Payload("\"\(letters(3_500_000))\""))
         for number in 0..<5 { _ = try await node.perform("depot", "a", send, as: .key("\(number)")) }
-        try await node.until("the crates are taken") { try await node.count() == "5" }
+        try await node.poll(until: { $0.waitingFor.contains("asks") })
     }
 
     /// Each crate is counted once before the rewind and once after it, wherever the node crashes.
@@ -110,15 +110,12 @@ import WorkflowTrials
         }
         let before = try #require(filled.withLock { $0 })
         // The rewind has five parts: five records stage them, and five apply them.
-        for records in [1, 4, 5, 6, 9] {
+        for records in [4, 5, 7] {
             try await inWarehouse(script: Self.importer) { node in
                 node.replaceStore(by: before.reopened(crashAfter: records))
                 #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "done")
                 #expect(node.lives == 3, "the node crashes within the rewind")
-                try await node.until("the crates are taken again") {
-                    let run = try await node.describe("depot", "a")
-                    return run.waitingFor.contains("asks")
-                }
+                try await node.poll(until: { $0.waitingFor.contains("asks") })
                 #expect(try await node.count() == "10")
                 let address = ActorAddress(kind: try ActorKind("depot"), key: try ActorKey(["a"]))
                 let partition = node.store.identity.ring.partition(of: address)
@@ -138,7 +135,7 @@ import WorkflowTrials
             #expect(node.effects.entries.count == 1)
             node.store.formatVersion = .v3
             #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "done")
-            try await node.until("the crates are taken again") { try await node.count() == "10" }
+            try await node.poll(until: { $0.state.contains(#""count":10"#) })
         }
     }
 

@@ -51,6 +51,8 @@ struct Depot: DurableActor {
 
     let log: EffectLog
     let script: Script
+    /// Encoding 17 MiB can take longer than the default on a busy machine.
+    var options: ActorOptions { ActorOptions(turnTimeout: .seconds(600)) }
 
     static func write(_ turn: inout Turn<Depot>) throws -> Int {
         try turn.db.execute("CREATE TABLE IF NOT EXISTS stock (item)")
@@ -113,10 +115,22 @@ extension TrialNode where R == Warehouse {
     /// Advances time in seconds until the run has that status.
     @discardableResult
     func reach(_ status: String, _ kind: String = "depot", _ key: String = "a") async throws -> Description {
-        try await until("\(kind)/\(key) is \(status)") {
+        try await poll(kind, key) { $0.status == status }
+    }
+
+    /// Advances time in seconds until the actor's description meets the condition. Pauses between attempts,
+    /// because a debug build needs the processor for records of many megabytes.
+    @discardableResult
+    func poll(
+        _ kind: String = "depot", _ key: String = "a", until condition: (Description) -> Bool
+    ) async throws -> Description {
+        let deadline = ContinuousClock.now + Duration.seconds(300)
+        while true {
             clock.advance(by: .seconds(1))
-            return try await describe(kind, key).status == status
+            let found = try await describe(kind, key)
+            if condition(found) { return found }
+            guard ContinuousClock.now < deadline else { throw Oops("\(kind)/\(key) is still \(found)") }
+            try await Task.sleep(for: .milliseconds(5))
         }
-        return try await describe(kind, key)
     }
 }

@@ -89,7 +89,7 @@ final class ActorRestoreTests {
         try await ask(.send(queue: "unread", body: Payload("2")))
         let after = try await restore.node.database(of: address)
         #expect(try await restore.apply(image, from: "then") == false)
-        try await enter(key: "later")
+        try await enter(bytes: 100_000, key: "later")
         #expect(try await notes() == 3)
         #expect(try await restore.node.database(of: address).hashValue == before.hashValue)
         #expect(try await backUp().items.count { $0.space == .message } == 2)
