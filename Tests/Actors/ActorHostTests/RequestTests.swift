@@ -46,8 +46,10 @@ struct RequestTests {
                 .session(session, sequence: 2, acknowledged: 1), .key("order-7"),
             ] {
                 for round in 0..<3 {
+                    // A key is bound to the request's body; a session's sequence number is not.
+                    let amount = identity == .key("order-7") ? 1 : round + 1
                     let reply = try await node.perform(
-                        "lab", "a", .action("add", input: Payload("\(round + 1)")), as: identity)
+                        "lab", "a", .action("add", input: Payload("\(amount)")), as: identity)
                     if case .output(let output) = reply { seen.append(output.text) }
                     let sent = try await node.perform(
                         "lab", "b", .send(queue: "jobs", body: Payload(#""x""#)), as: identity)
