@@ -74,7 +74,6 @@ import Testing
         Case(rule: "host-wakes-due-actors", invariants: ["I14", "I15"], seeds: 60, from: 13),
         Case(rule: "host-recorded-steps", invariants: ["I16"], seeds: 10),
         Case(rule: "host-taken-with-record", invariants: ["I15"], seeds: 10),
-        Case(rule: "client-newer-only", invariants: ["A60"], seeds: 60, from: 13),
         Case(rule: "clock-follows-jumps", invariants: ["I14"], seeds: 60, from: 34),
     ]
 

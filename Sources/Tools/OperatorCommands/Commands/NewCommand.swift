@@ -20,7 +20,7 @@ struct NewCommand: ParsableCommand {
     var branch: String?
 
     func run() throws {
-        do {
+        do throws(ProjectError) {
             let folder = URL(fileURLWithPath: directory).standardizedFileURL
             let source = try ApusSource(apus, branch: branch)
             try ProjectTemplate(name: folder.lastPathComponent, apus: source).write(to: folder)
@@ -30,7 +30,7 @@ struct NewCommand: ParsableCommand {
                 "  swift run                   start a node at http://127.0.0.1:7420",
                 "  docker compose up --build   start the node in a container",
             ])
-        } catch let error as ProjectError {
+        } catch {
             Console.complain("apus: \(error.description)")
             throw ExitCode.failure
         }
