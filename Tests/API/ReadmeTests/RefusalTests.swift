@@ -183,8 +183,8 @@ struct RefusalTests {
             }
 
             func use(_ client: Client<Shop>) async throws {
-                try await client.order("o-1").pay("4") // refused: no action of this name that takes this
-                try await client.order("o-1").pays(4) // refused: no action of this name that takes this
+                try await client.order("o-1").pay("4") // refused: no action with this name and input type
+                try await client.order("o-1").pays(4) // refused: no action with this name and input type
                 try await client.orders("o-1").pay(4) // refused: has no dynamic member 'orders'
                 try await client.order(12).pay(4) // refused: no exact matches in call
                 try await client.order("o-1").send(true, to: \.approvals) // refused:
