@@ -59,15 +59,17 @@ export class ClusterPage extends View {
     const sight = this.#sight
     const notice = this.#error && client.online
       && h("p.notice", "The node does not tell it at the moment: ", this.#error.message)
-    if (!sight) return h("header.head", h("p.lead", "…"), notice)
-    if (!sight.nodes) return this.#alone(sight, notice)
+    const problem = this.#problem
+      && h("header.head", { class: "failed" }, h("p.lead", h("b", this.#problem)), notice)
+    if (!sight) return problem || h("header.head", h("p.lead", "…"), notice)
+    if (!sight.nodes) return problem || this.#alone(sight, notice)
     const { nodes, partitions } = sight
     const now = Date.now()
     const chosen = this.query.partition
     const choose = id => location.replace(link({ page: "cluster", query: { partition: id } }))
     const isFresh = id => now - (this.#moved.get(id) ?? 0) < freshFor
     return [
-      this.#head(sight, notice),
+      problem || this.#head(sight, notice),
       h("ul.nodes", nodes.map(node => h("li.member", { key: node.node, class: !isWell(node) && "lost" },
         drawNode(node, node.node === sight.cluster.node, now),
         drawPartitions(node.node, partitions, { chosen, choose, isFresh })))),
@@ -80,7 +82,6 @@ export class ClusterPage extends View {
   }
 
   #head({ cluster, nodes, partitions }, notice) {
-    if (this.#problem) return h("header.head", { class: "failed" }, h("p.lead", h("b", this.#problem)), notice)
     const up = nodes.filter(({ state }) => state === "up").length
     const atRisk = partitions.filter(({ state }) => state === "atRisk").length
     const away = partitions.filter(({ state }) => state !== "ok" && state !== "atRisk").length
