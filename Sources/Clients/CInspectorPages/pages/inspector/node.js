@@ -73,7 +73,7 @@ function describeProblem(error) {
   const problem = !(error instanceof ApusError) ? "This node does not respond"
     : error.is("node", "cut_off") ? "This node cannot reach a majority of the cluster"
     : `This node cannot serve requests (${error.message})`
-  return `${problem}. Any data shown may be out of date.`
+  return `${problem}. The actors and nodes shown may be out of date.`
 }
 
 /** @type {Promise<any> | undefined} */
