@@ -74,11 +74,6 @@ public struct FormatUpgrade: Sendable {
         return peer.status.map { .known($0) } ?? .unknown
     }
 
-    /// The newest version that every member supports; nil while any member's support is unknown.
-    public func supportedVersion(in map: ClusterMap) -> FormatVersion? {
-        statuses(in: map)?.map(\.supported).min()
-    }
-
     /// An operator asks to raise the version, even if nodes are configured to keep an older version.
     public mutating func request() { requestEnd = now + Self.requestTicks }
 
