@@ -31,7 +31,7 @@ public struct DeduplicationCore: Sendable {
         case deleteRange(from: [UInt8], through: [UInt8])
     }
 
-    /// What is stored under an idempotency key or a deduplication key.
+    /// The value stored under an idempotency key or a deduplication key.
     public struct Entry: Hashable, Sendable {
         /// nil: the key is bound to its request, which has no stored outcome.
         public var outcome: Outcome?

@@ -20,7 +20,7 @@ public enum ClientWire {
     public static let messageBytesMax = 1 << 20
 }
 
-/// What a client says over a WebSocket. One JSON object in one text message; see `reference/protocol.md`.
+/// A client's WebSocket frame: one JSON object in one text message; see `reference/protocol.md`.
 public enum ClientFrame: Hashable, Sendable {
     /// The first frame of every connection, and only that. `token` lets the client in, where the node asks
     /// for one.

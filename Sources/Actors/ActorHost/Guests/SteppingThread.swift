@@ -69,7 +69,7 @@ package final class SteppingThread: Sendable {
                 thread.pointee.signal != 0
             else { continue }
             runner.withLock { $0 = nil }
-            // Not located: records must be the same for one seed, whoever has built the program.
+            // No source location: one seed must produce the same records in every build.
             return .trapped(Trap(of: thread))
         }
     }

@@ -29,7 +29,7 @@ extension LiveActor {
         guard endsWithParent else { return }
         // The next record stores this. Until then, a replay or `startingChildren` covers the child.
         try await inOpenRun(scope) {
-            // An actor that existed before belongs to somebody else.
+            // An actor that already existed is not this run's child.
             guard isOwn else { return self.run.stopExpecting(child: child) }
             // A replay also passes children that were forgotten because they had ended.
             if !self.run.adopt(child: child), !isReplay { self.stall(Self.tooManyChildren) }

@@ -11,7 +11,7 @@ package enum HandoverRequest: Sendable {
     case cancel
 }
 
-/// Giving a partition up in good order (`docs/internals/decisions/0016-owners-hand-over.md`).
+/// Graceful handover of a partition (`docs/internals/decisions/0016-owners-hand-over.md`).
 ///
 /// First no step begins any more and those that run may end, while turns go on, so that no caller waits.
 /// When nothing runs, the actors leave memory as in hibernation, so that nothing counts as a crash at the

@@ -184,7 +184,7 @@ extension ShardExecutor {
     }
 
     /// - Parameters:
-    ///   - isForgotten: nobody waits for the guest any more.
+    ///   - isForgotten: the shard no longer waits for the guest.
     ///   - traps: the number of the shard's threads that have trapped.
     private func give(
         up guest: any Guest, isTurn: Bool, isForgotten: Bool = false, _ loss: GuestLoss, traps: Int
