@@ -12,6 +12,8 @@ let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let arguments: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
 let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
+let httpTypes: Target.Dependency = .product(name: "HTTPTypes", package: "swift-http-types")
+let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "async-http-client")
 
 // MARK: The floors
 
@@ -25,19 +27,22 @@ let house: [SwiftSetting] = [
 ]
 
 /// What all but the lowest floors speak.
-let common: [Target.Dependency] = ["Identifiers", "ByteCoding", "TimeAndChance"]
+let common: [Target.Dependency] = ["ApusIdentifiers", "ByteCoding", "TimeAndChance"]
 
-func library(_ name: String, pkgConfig: String, apt: String, brew: String) -> Target {
+func library(_ name: String, in folder: String, pkgConfig: String, apt: String, brew: String) -> Target {
     .systemLibrary(
-        name: name, path: "Sources/Base/\(name)", pkgConfig: pkgConfig,
+        name: name, path: "Sources/\(folder)/\(name)", pkgConfig: pkgConfig,
         providers: [.apt([apt]), .brew([brew])])
 }
 
-/// What C does better, in the folder `Base` unless another is named.
-func inC(
-    _ name: String, in folder: String = "Base", _ uses: [Target.Dependency] = [], without: [String] = []
-) -> Target {
-    .target(name: name, dependencies: uses, path: "Sources/\(folder)/\(name)", exclude: without)
+/// A C target. Module names are global in a package graph, so each name starts with `CApus`.
+func inC(_ name: String, in folder: String, _ uses: [Target.Dependency] = []) -> Target {
+    .target(name: name, dependencies: uses, path: "Sources/\(folder)/\(name)")
+}
+
+/// A C target that embeds the files in its `pages` folder.
+func inC(_ name: String, embedding folder: String) -> Target {
+    .target(name: name, path: folder, exclude: ["pages", "README.md"])
 }
 
 func vocabulary(_ name: String, _ uses: [Target.Dependency] = []) -> Target {
@@ -137,7 +142,8 @@ let package = Package(
         .library(
             name: "ApusInternals",
             targets: [
-                "NodeAssembly", "ActorHost", "SQLiteDriver", "ClientProtocol", "Identifiers", "MeshProtocol",
+                "NodeAssembly", "ActorHost", "SQLiteDriver", "ClientProtocol", "ApusIdentifiers",
+                "MeshProtocol",
                 "MeshTransport", "TimeAndChance",
             ]),
     ],
@@ -146,64 +152,66 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
+        .package(url: "https://github.com/apple/swift-http-types", from: "1.8.0"),
+        .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
     ],
     targets: [
         // Base: what everything else speaks and stands on
-        library("CSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev", brew: "sqlite"),
-        library("CLibUV", pkgConfig: "libuv", apt: "libuv1-dev", brew: "libuv"),
-        library("COpenSSL", pkgConfig: "openssl", apt: "libssl-dev", brew: "openssl@3"),
-        inC("CAllocator"),
-        inC("CChecksum"),
-        inC("CGuests"),
-        inC("CCaptureVFS", ["CSQLite"]),
-        inC("CGatherVFS", ["CSQLite"]),
-        vocabulary("Identifiers"),
-        vocabulary("ByteCoding", ["CChecksum", "Identifiers"]),
+        library("CApusOpenSSL", in: "Base", pkgConfig: "openssl", apt: "libssl-dev", brew: "openssl@3"),
+        inC("CApusAllocator", in: "Base"),
+        inC("CApusChecksum", in: "Base"),
+        vocabulary("ApusIdentifiers"),
+        vocabulary("ByteCoding", ["CApusChecksum", "ApusIdentifiers"]),
         vocabulary("TimeAndChance"),
         vocabulary("TimeZones", ["ByteCoding", "TimeAndChance"]),
         vocabulary("SQLValues", ["TimeAndChance"]),
-        vocabulary("DeclaredTypes", ["Identifiers"]),
-        driver("TLSStream", in: "Base", ["COpenSSL"]),
+        vocabulary("DeclaredTypes", ["ApusIdentifiers"]),
+        driver("TLSStream", in: "Base", ["CApusOpenSSL"]),
 
         // Actors: one actor and its run
         core("WorkflowCore", in: "Actors"),
         core("MailboxCore", in: "Actors", [deque]),
-        core("TimerCore", in: "Actors", [heap]),
+        inC("CApusGuests", in: "Actors"),
         core("ScheduleCore", in: "Actors", ["TimeZones"]),
         host(
             "ActorHost", in: "Actors",
             [
-                "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "TimerCore", "ScheduleCore",
-                "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CAllocator", "CGuests",
-                "TimeZones", deque, logging,
+                "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "ScheduleCore",
+                "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CApusAllocator",
+                "CApusGuests",
+                "TimeZones", deque, heap, logging,
             ]),
 
         host("StoreInMemory", in: "Actors", ["ActorHost", "PartitionStore"]),
 
         // Storage: what lasts
-        driver("SQLiteDriver", in: "Storage", ["CSQLite", "CGatherVFS"]),
+        library("CApusSQLite", in: "Storage", pkgConfig: "sqlite3", apt: "libsqlite3-dev", brew: "sqlite"),
+        inC("CApusCaptureVFS", in: "Storage", ["CApusSQLite"]),
+        inC("CApusGatherVFS", in: "Storage", ["CApusSQLite"]),
+        driver("SQLiteDriver", in: "Storage", ["CApusSQLite", "CApusGatherVFS"]),
         driver("DurableFiles", in: "Storage"),
-        driver("ActorDatabase", in: "Storage", ["CSQLite", "CCaptureVFS", "SQLValues"]),
+        driver("ActorDatabase", in: "Storage", ["CApusSQLite", "CApusCaptureVFS", "SQLValues"]),
         driver(
             "PartitionStore", in: "Storage",
-            ["SQLiteDriver", "DurableFiles", "ReplicationCore", "CAllocator", deque]),
+            ["SQLiteDriver", "DurableFiles", "ReplicationCore", "CApusAllocator", deque]),
 
-        // Clients: who asks, and how
-        core("AccessCore", in: "Clients"),
-        core("ClientProtocol", in: "Clients"),
-        core("ClientRouting", in: "Clients", ["ClientProtocol"]),
-        core("SessionCore", in: "Clients", ["ClientProtocol"]),
-        driver("TLSChannel", in: "Clients", ["TLSStream", "COpenSSL"] + nio),
-        inC("CInspectorPages", in: "Clients", without: ["pages"]),
-        host("HTTPCalls", in: "Clients", nio),
+        // Gateway: the client protocol and its server
+        core("AccessCore", in: "Gateway"),
+        core("ClientProtocol", in: "Gateway"),
+        core("ClientRouting", in: "Gateway", ["ClientProtocol"]),
+        core("SessionCore", in: "Gateway", ["ClientProtocol"]),
+        driver("TLSChannel", in: "Gateway", ["TLSStream", "CApusOpenSSL"] + nio),
+        inC("CApusInspector", embedding: "inspector"),
+        host("HTTPCalls", in: "Gateway", nio),
         host(
-            "ClientGateway", in: "Clients",
+            "ClientGateway", in: "Gateway",
             [
-                "CInspectorPages", "AccessCore", "ClientProtocol", "SessionCore", "TLSChannel", "TLSStream",
-                "COpenSSL", logging,
+                "CApusInspector", "AccessCore", "ClientProtocol", "SessionCore", "TLSChannel", "TLSStream",
+                "CApusOpenSSL", logging,
             ] + nio),
 
         // Cluster: many nodes
+        library("CApusLibUV", in: "Cluster", pkgConfig: "libuv", apt: "libuv1-dev", brew: "libuv"),
         core("MembershipCore", in: "Cluster"),
         core("ConsensusCore", in: "Cluster"),
         core("PlacementCore", in: "Cluster", ["AccessCore"]),
@@ -212,7 +220,7 @@ let package = Package(
         core("ReplicationRounds", in: "Cluster", ["ReplicationCore", "PlacementCore"]),
         core("MeshProtocol", in: "Cluster"),
         driver("ConsensusStore", in: "Cluster", ["SQLiteDriver", "DurableFiles", "ConsensusCore"]),
-        driver("MeshTransport", in: "Cluster", ["CLibUV", "COpenSSL", "TLSStream", "MeshProtocol"]),
+        driver("MeshTransport", in: "Cluster", ["CApusLibUV", "CApusOpenSSL", "TLSStream", "MeshProtocol"]),
         host(
             "ClusterMembership", in: "Cluster",
             [
@@ -236,7 +244,8 @@ let package = Package(
         client("ApusClient", ["Apus", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),
         host(
             "ApusHTTP", in: "API",
-            ["Apus", "HTTPCalls", "TLSChannel", "TLSStream", "COpenSSL", deque] + nio),
+            ["Apus", "HTTPCalls", "TLSChannel", "TLSStream", "CApusOpenSSL", deque, httpClient, httpTypes]
+                + nio),
         host(
             "NodeAssembly", in: "API",
             [
@@ -248,7 +257,7 @@ let package = Package(
             "ApusNode", in: "API",
             [
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "MeshProtocol",
-                "NodeAssembly", "CGuests", logging, arguments,
+                "NodeAssembly", "CApusGuests", logging, arguments,
             ]),
         program(
             "ApusTesting", in: "API",
@@ -297,7 +306,7 @@ let package = Package(
         supportingProgram("OutsideWorld", ["OutsideWorldServer"]),
 
         // The cluster in one process, in virtual time, on disks with faults
-        .target(name: "CFaultyDisk", dependencies: ["CSQLite"], path: "Tests/Support/CFaultyDisk"),
+        .target(name: "CFaultyDisk", dependencies: ["CApusSQLite"], path: "Tests/Support/CFaultyDisk"),
         support("FaultyDisk", ["CFaultyDisk", "DurableFiles"]),
         support(
             "Simulator",
@@ -317,7 +326,7 @@ let package = Package(
             "ChaosProbe",
             ["OperatorCommands", "HTTPCalls", "ClientProtocol", "Linearizability", arguments] + nio),
         supportingProgram("apus-probe", ["ChaosProbe"]),
-        support("FaultProxy", ["CLibUV", "MeshProtocol", "MeshTransport", arguments, deque]),
+        support("FaultProxy", ["CApusLibUV", "MeshProtocol", "MeshTransport", arguments, deque]),
         supportingProgram("apus-proxy", ["FaultProxy"]),
 
         support("TestAids", []),
@@ -337,7 +346,8 @@ let package = Package(
         supportingProgram("RogueNode", ["RogueActors", "ApusNode"]),
         // For Scripts/count-instructions.
         supportingProgram(
-            "count-steps", ["Apus", "ActorHost", "ClientProtocol", "Identifiers", "StoreInMemory", logging]),
+            "count-steps",
+            ["Apus", "ActorHost", "ClientProtocol", "ApusIdentifiers", "StoreInMemory", logging]),
         // Written against an earlier release.
         .executableTarget(
             name: "ReleasedProgram", dependencies: ["Apus", "ApusClient", "ApusNode"],
@@ -354,7 +364,6 @@ let package = Package(
 
         tests(of: "WorkflowCore", in: "Actors"),
         tests(of: "MailboxCore", in: "Actors"),
-        tests(of: "TimerCore", in: "Actors"),
         tests(of: "ScheduleCore", in: "Actors", ["TimeZones"]),
         tests(
             of: "ActorHost", in: "Actors",
@@ -365,17 +374,17 @@ let package = Package(
         tests(of: "RandomWorkflows", in: "Actors", ["ActorHost"]),
 
         tests(of: "SQLiteDriver", in: "Storage", ["FaultyDisk"]),
-        tests(of: "ActorDatabase", in: "Storage", ["CSQLite"]),
+        tests(of: "ActorDatabase", in: "Storage", ["CApusSQLite"]),
         tests(
             of: "PartitionStore", in: "Storage",
             ["DurableFiles", "FaultyDisk", "ReplicationCore", "SQLiteDriver"]),
 
-        tests(of: "AccessCore", in: "Clients"),
-        tests(of: "ClientProtocol", in: "Clients"),
-        tests(of: "ClientRouting", in: "Clients", ["ClientProtocol"]),
-        tests(of: "SessionCore", in: "Clients", ["ClientProtocol"]),
+        tests(of: "AccessCore", in: "Gateway"),
+        tests(of: "ClientProtocol", in: "Gateway"),
+        tests(of: "ClientRouting", in: "Gateway", ["ClientProtocol"]),
+        tests(of: "SessionCore", in: "Gateway", ["ClientProtocol"]),
         tests(
-            of: "ClientGateway", in: "Clients",
+            of: "ClientGateway", in: "Gateway",
             ["AccessCore", "SessionCore", "ClientProtocol", "FakeActors", logging] + nio),
 
         tests(of: "MembershipCore", in: "Cluster"),
@@ -386,7 +395,7 @@ let package = Package(
         tests(of: "ReplicationCore", in: "Cluster"),
         tests(of: "ReplicationRounds", in: "Cluster", ["ReplicationCore", "PlacementCore"]),
         tests(of: "MeshProtocol", in: "Cluster"),
-        tests(of: "MeshTransport", in: "Cluster", ["MeshProtocol", "TLSStream", "CLibUV"]),
+        tests(of: "MeshTransport", in: "Cluster", ["MeshProtocol", "TLSStream", "CApusLibUV"]),
         tests(
             of: "ClusterMembership", in: "Cluster",
             [
@@ -409,7 +418,7 @@ let package = Package(
         tests(
             of: "ApusHTTP", in: "API",
             [
-                "Apus", "ActorHost", "AnnouncedPrograms", "ClientGateway", "ClientProtocol", "COpenSSL",
+                "Apus", "ActorHost", "AnnouncedPrograms", "ClientGateway", "ClientProtocol", "CApusOpenSSL",
                 "FakeActors", "OutsideWorldServer", "SessionCore", "TLSChannel", "TLSStream",
                 "WorkflowTrials", logging,
             ] + nio),

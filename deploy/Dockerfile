@@ -15,6 +15,7 @@ COPY Sources Sources
 COPY Tests Tests
 # The inspector has the modules of the JavaScript client.
 COPY clients/javascript/src clients/javascript/src
+COPY inspector inspector
 COPY Examples Examples
 RUN for product in announced apus apus-load apus-probe outside-world; do \
         swift build -c release --static-swift-stdlib --product "$product" || exit 1; \

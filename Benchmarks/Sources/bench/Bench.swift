@@ -1,7 +1,7 @@
 import ActorHost
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 import Logging
 import NodeAssembly
 

@@ -1,7 +1,7 @@
 import ApusClient
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 import Synchronization
 
 extension Sections {

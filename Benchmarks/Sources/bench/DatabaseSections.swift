@@ -1,7 +1,7 @@
 import Apus
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 import SQLiteDriver
 
 /// An actor that keeps everything in its database.

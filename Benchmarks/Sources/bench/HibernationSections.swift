@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 
 extension Sections {
     /// From a request for a hibernated actor to its answer.

@@ -1,7 +1,7 @@
 import Apus
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 import SQLiteDriver
 import Synchronization
 

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import CEcho
 import Foundation
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import TimeAndChance

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import DeclaredTypes
-import Identifiers
 import SQLValues
 import Synchronization
 import TimeAndChance

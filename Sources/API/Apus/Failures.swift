@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import WorkflowCore
 
 /// The error that a step throws when no retries remain. Every replay throws it again.

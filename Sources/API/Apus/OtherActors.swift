@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 
 /// The actions and queries of an actor. Calling one describes a request without sending it.
 @dynamicMemberLookup

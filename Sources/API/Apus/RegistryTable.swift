@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import Synchronization
 
 /// The names of a registry's kinds.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import TimeAndChance
 
 /// A transaction on one actor. Its changes commit together, exactly once, or not at all.

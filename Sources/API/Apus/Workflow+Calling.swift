@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import WorkflowCore
 
 extension Workflow {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import WorkflowCore
 
 /// The effect on a child run when its parent ends.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
-import Identifiers
 import NIOCore
 import Synchronization
 

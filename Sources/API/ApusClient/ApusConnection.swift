@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
-import Identifiers
 import Logging
 import NIOCore
 import NIOPosix

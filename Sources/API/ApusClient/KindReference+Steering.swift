@@ -1,8 +1,8 @@
+import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
 import Foundation
 import HTTPCalls
-import Identifiers
 import NIOHTTP1
 import Synchronization
 

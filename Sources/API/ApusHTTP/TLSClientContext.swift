@@ -1,5 +1,5 @@
 import Apus
-import COpenSSL
+import CApusOpenSSL
 import Synchronization
 import TLSStream
 

@@ -1,7 +1,7 @@
 import ActorHost
 import Apus
 import ArgumentParser
-import CGuests
+import CApusGuests
 import ClientGateway
 import Logging
 import NodeAssembly

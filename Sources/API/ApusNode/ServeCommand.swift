@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientGateway
-import Identifiers
 import Logging
 import MeshProtocol
 import NodeAssembly

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ArgumentParser
-import Identifiers
 
 /// The flags that control upgrades.
 struct UpgradeOptions: ParsableArguments {

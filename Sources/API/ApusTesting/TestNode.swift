@@ -1,10 +1,10 @@
 import ActorHost
 import Apus
 import ApusClient
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import Foundation
-import Identifiers
 import Logging
 import StoreInMemory
 import TimeAndChance

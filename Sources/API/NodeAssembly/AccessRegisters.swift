@@ -1,10 +1,10 @@
 import AccessCore
+import ApusIdentifiers
 import ByteCoding
 import ClientGateway
 import ClientProtocol
 import ClusterMembership
 import DurableFiles
-import Identifiers
 import PartitionStore
 import PlacementCore
 import Synchronization

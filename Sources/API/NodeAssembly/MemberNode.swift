@@ -1,11 +1,11 @@
 import AccessCore
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import ClusterHost
 import ClusterMembership
-import Identifiers
 import Logging
 import MembershipCore
 import MeshProtocol

@@ -1,7 +1,7 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ClientGateway
-import Identifiers
 import Logging
 import PartitionStore
 

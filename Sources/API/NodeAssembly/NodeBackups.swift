@@ -1,9 +1,9 @@
 import AccessCore
 import ActorHost
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import Foundation
-import Identifiers
 import PartitionStore
 import ReplicationCore
 import Synchronization

@@ -1,7 +1,6 @@
-import Identifiers
+import ApusIdentifiers
 import Synchronization
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 /// What a host does besides waiting for time, for messages and for people; for tests that move its clock.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What a backup of several partitions needs, so that their states fit together.
 ///

@@ -1,7 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 extension ActorHost {

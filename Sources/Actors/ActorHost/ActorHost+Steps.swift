@@ -1,8 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import PartitionStore
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 /// A host without threads (`HostSettings.steppedSeed`), for simulations. User code runs inside of `step`, and

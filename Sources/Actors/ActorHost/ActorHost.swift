@@ -1,14 +1,13 @@
 import Apus
-import CAllocator
-import CGuests
+import ApusIdentifiers
+import CApusAllocator
+import CApusGuests
 import ClientProtocol
-import Identifiers
 import Logging
 import MailboxCore
 import PartitionStore
 import Synchronization
 import TimeAndChance
-import TimerCore
 
 /// Runs the actors of one node: activates them, performs their turns and workflows, lets results out only
 /// when they are committed, and hibernates what has nothing to do.

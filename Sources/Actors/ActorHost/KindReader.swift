@@ -1,5 +1,5 @@
 import Apus
-import CGuests
+import CApusGuests
 import DeclaredTypes
 
 /// What a program's kinds take and give.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import PartitionStore
 
 /// What happens to partitions on this node; in order for each partition.

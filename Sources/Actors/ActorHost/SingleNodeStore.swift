@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import PartitionStore
 
 /// The storage of a node alone: it owns every partition from its start on, what is on its disk is committed,

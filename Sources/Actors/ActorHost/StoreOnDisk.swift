@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import PartitionStore
 
 /// A store that reads from the tables of this node, however its records come to be committed.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// What an actor remembers of the requests that it has executed, so that a repeated one changes nothing twice
 /// (A13).

@@ -1,4 +1,4 @@
-import CChecksum
+import CApusChecksum
 
 /// The CRC with the Castagnoli polynomial (RFC 3720, appendix B.4): with the processor's own instruction, or
 /// sixteen bytes a round (Kounavis and Berry, "A systematic approach to building high performance

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials

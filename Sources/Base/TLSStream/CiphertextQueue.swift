@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// Ciphertext between OpenSSL and a socket, in one direction.
 ///

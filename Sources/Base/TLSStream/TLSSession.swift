@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// TLS of one connection without a socket: ciphertext goes in and comes out as bytes.
 package final class TLSSession {

@@ -1,7 +1,7 @@
 import ActorHost
+import ApusIdentifiers
 import ByteCoding
 import ClusterMembership
-import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport

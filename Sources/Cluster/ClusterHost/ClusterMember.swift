@@ -1,8 +1,8 @@
 import ActorHost
+import ApusIdentifiers
 import ClientProtocol
 import ClusterMembership
 import ConsensusStore
-import Identifiers
 import Logging
 import MailboxCore
 import MembershipCore

@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ClusterMembership
 import ConsensusCore
 import ControlCore
-import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport

@@ -1,9 +1,9 @@
 import ActorHost
+import ApusIdentifiers
 import ClusterMembership
 import ConsensusCore
 import ConsensusStore
 import ControlCore
-import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport

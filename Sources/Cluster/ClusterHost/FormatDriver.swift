@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import Logging
 import MeshProtocol
 import MeshTransport
@@ -31,7 +31,7 @@ public actor FormatDriver {
         upgrade = FormatUpgrade(
             me: store.identity.node,
             status: FormatStatus(
-                release: Identifiers.Release.version, supported: .current, automatic: automatic,
+                release: ApusIdentifiers.Release.version, supported: .current, automatic: automatic,
                 marked: store.markedVersion ?? .v1))
     }
 

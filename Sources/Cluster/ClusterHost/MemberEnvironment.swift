@@ -1,5 +1,5 @@
 import ActorHost
-import Identifiers
+import ApusIdentifiers
 import Logging
 import MeshProtocol
 import MeshTransport

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ConsensusStore
-import Identifiers
 import PartitionStore
 import PlacementCore
 

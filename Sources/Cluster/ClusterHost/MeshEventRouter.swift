@@ -1,6 +1,6 @@
 import ActorHost
+import ApusIdentifiers
 import ControlCore
-import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport

@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import ControlCore
-import Identifiers
 
 /// Requests, replies and errors on the wire between nodes. Payloads are JSON that an edge has checked.
 extension ByteWriter {

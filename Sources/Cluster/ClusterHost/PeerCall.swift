@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 
 /// What a node asks of the one that owns an actor, and no node passes on.
 ///

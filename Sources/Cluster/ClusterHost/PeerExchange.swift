@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import ControlCore
-import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport

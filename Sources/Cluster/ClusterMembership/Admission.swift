@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 import MeshTransport
 import PlacementCore
 import TimeAndChance

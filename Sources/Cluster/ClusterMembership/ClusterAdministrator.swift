@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 import MeshTransport
 import PlacementCore
 import Synchronization

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import PlacementCore
 
 /// Emptying nodes and letting them go (`docs/operating/cluster.md`).

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import PlacementCore
 
 /// What operators see and change of the cluster's map.

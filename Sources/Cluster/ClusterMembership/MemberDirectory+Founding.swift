@@ -1,7 +1,7 @@
 import AccessCore
+import ApusIdentifiers
 import ConsensusCore
 import ConsensusStore
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import PartitionStore

@@ -1,8 +1,8 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import ConsensusCore
 import Foundation
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import PartitionStore

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ConsensusStore
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import PartitionStore

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import TimeAndChance
 
 /// The join tokens that a cluster has given out: not the secrets, but what checks who knows them.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import Foundation
-import Identifiers
 import MeshTransport
 
 /// Joins a cluster without a person: waits for a file with a token, then asks a seed until it answers.

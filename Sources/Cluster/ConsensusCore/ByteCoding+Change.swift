@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// For the messages that ask for a change of members and answer it; the message carries the version.
 extension ByteWriter {

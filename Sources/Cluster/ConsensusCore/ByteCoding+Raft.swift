@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 extension ByteWriter {
     mutating func member(_ member: Raft.Member) {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Raft {
     /// The members of the group: those that vote, and those that only receive the log.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// A message on the wire: version u8, kind u8, from, to, term, then what the kind has. Whoever carries it
 /// guards it against damage; the frame has a checksum.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Raft {
     mutating func receive(_ message: Message) {

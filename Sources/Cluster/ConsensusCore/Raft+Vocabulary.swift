@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Raft {
     /// A period with at most one leader. Zero is before the first.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ConsensusCore
 import DurableFiles
-import Identifiers
 
 /// What one replica of the control plane's log may never forget: `Raft.PersistentState` in a SQLite file.
 ///

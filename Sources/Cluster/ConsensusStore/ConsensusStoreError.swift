@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ConsensusCore
-import Identifiers
 import SQLiteDriver
 
 /// Why a replica's state cannot be read or written. Every description is a sentence that says what to do.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ConsensusCore
-import Identifiers
 
 /// A write as rows: what is stored, and what the seal sums up.
 struct RecordedWrite {

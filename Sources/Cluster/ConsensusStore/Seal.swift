@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ConsensusCore
-import Identifiers
 
 /// Sums up everything that is stored, as of one transaction. It stands in a row of the database and in the
 /// file `witness`: the row proves that nothing is missing among the others, and the file that no whole

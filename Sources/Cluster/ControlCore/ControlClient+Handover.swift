@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import PlacementCore
 
 /// What the host is to do about a partition that is to have another owner.

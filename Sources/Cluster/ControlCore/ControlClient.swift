@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ConsensusCore
-import Identifiers
 import PlacementCore
 
 /// A node's side of the control plane: registers the process, follows the map, and carries commands to the

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ConsensusCore
-import Identifiers
 import PlacementCore
 
 /// On the wire: version u8, id, kind u8, then what the kind has. Whoever carries a message guards it against

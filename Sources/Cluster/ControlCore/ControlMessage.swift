@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ConsensusCore
-import Identifiers
 import PlacementCore
 
 /// Whom the control plane's server talks to: a link or a node, numbered by whoever carries the messages.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ConsensusCore
-import Identifiers
 import PlacementCore
 import TimeAndChance
 

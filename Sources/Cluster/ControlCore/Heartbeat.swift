@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import PlacementCore
 
 /// What a process tells every voter again and again, so that each of them has its own view of who lives, and

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import PlacementCore
 
 /// Since which version of the map each partition has had its owner, so that clients that keep a map hear what

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import PlacementCore
 
 /// One voter's view of who lives: when each node's heartbeat came last, and what it said of the others.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Rumours that ride on messages until enough of them have left: one for each node, the newest, and those
 /// that were sent least go first (SWIM, 4.1).

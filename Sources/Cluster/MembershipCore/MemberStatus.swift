@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// How a member seems to be. None of it is the truth: gossip suggests, the control plane decides.
 public enum MemberState: UInt8, CaseIterable, Hashable, Comparable, Sendable, CustomStringConvertible {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import TimeAndChance
 
 /// What this node thinks of another one, for those who decide and those who look on.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Swim {
     /// What can happen to the failure detector of a node.

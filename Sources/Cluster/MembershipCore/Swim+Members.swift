@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Swim {
     /// Follows the cluster's map: who is a member, and since which start of its process.

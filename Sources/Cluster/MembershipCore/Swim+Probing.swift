@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Swim {
     /// Why a node is probed.

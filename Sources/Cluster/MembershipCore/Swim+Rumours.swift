@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Swim {
     mutating func receive(_ message: SwimMessage) {

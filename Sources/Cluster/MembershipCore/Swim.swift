@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import TimeAndChance
 
 /// The failure detector of one node: who seems alive, and who seems unreachable (`docs/internals/gossip.md`).

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// On the wire: version u8, kind u8, the sender's presence, what the kind has, and the rumours. Whoever
 /// carries a message guards it against damage; the frame has a checksum.

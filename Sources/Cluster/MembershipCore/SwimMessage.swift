@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What a process says of itself with every message: that it is alive, in which life, and its facts.
 public struct Presence: Hashable, Sendable {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Which kinds of frames a node knows, who owns them, and on which lane they travel.
 ///

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// The first frames of a connection. The dialler says hello; the acceptor answers with its own hello and
 /// `accept`; the dialler's `accept` completes it. At any point either side may refuse with a farewell

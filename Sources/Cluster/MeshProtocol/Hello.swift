@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// The versions of the mesh's protocol that a program speaks.
 public struct ProtocolVersions: Hashable, Sendable {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Names an established connection: one for each peer and lane.
 struct LinkKey: Hashable, Comparable, Sendable {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Two processes with one node's identity: a copy of a data directory was started beside the original (D30).
 ///

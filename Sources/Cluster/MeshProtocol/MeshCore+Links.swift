@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension MeshCore {
     // MARK: Bytes that come

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension MeshCore {
     /// Hands a frame to the mesh, to be written in order behind the others of this peer and lane.

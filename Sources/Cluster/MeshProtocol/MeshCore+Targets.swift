@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// A node to which connections are kept.
 struct Target: Sendable {

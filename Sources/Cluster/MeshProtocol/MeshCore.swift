@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What happens to the mesh.
 public enum MeshInput: Hashable, Sendable {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Where a node listens: a numeric address or a name, and a port.
 public struct MeshAddress: Hashable, Sendable, CustomStringConvertible {

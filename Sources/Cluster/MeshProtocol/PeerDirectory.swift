@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What is known about other nodes: from the partition map, and from their last handshakes.
 public struct PeerDirectory: Sendable {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// Why a node closes a connection on purpose: a number for programs, and a sentence that tells a person what
 /// to do.

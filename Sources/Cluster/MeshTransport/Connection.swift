@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 import MeshProtocol
 import Synchronization
 import TLSStream

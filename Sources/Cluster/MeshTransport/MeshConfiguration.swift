@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import MeshProtocol
 
 /// What a node's mesh needs to know.

@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 import MeshProtocol
 
 /// Where callbacks of libuv, which run on the loop's thread, become calls of the actor that lives there.

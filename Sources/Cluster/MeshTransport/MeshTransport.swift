@@ -1,5 +1,5 @@
-import CLibUV
-import Identifiers
+import ApusIdentifiers
+import CApusLibUV
 import MeshProtocol
 import Synchronization
 import TimeAndChance

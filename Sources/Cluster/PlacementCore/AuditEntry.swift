@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import TimeAndChance
 
 /// Something an operator wants to know about later.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// What is fixed when a cluster is initialised, and compared in every handshake (R16).
 public struct ClusterConstants: Hashable, Sendable {

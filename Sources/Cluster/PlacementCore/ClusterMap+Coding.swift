@@ -1,6 +1,6 @@
 import AccessCore
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 extension ClusterMap: WireValue {
     init(from reader: inout ByteReader) throws(WireError) {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension ClusterMap {
     /// Counters above this do not come from commands; below it they cannot overflow by them.

@@ -1,5 +1,5 @@
 import AccessCore
-import Identifiers
+import ApusIdentifiers
 
 /// What every node of the cluster follows: who is a member, and who holds and owns which partition.
 public struct ClusterMap: Hashable, Sendable {

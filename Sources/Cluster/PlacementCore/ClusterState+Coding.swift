@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 extension ClusterState {
     static let formatVersion: UInt8 = 1

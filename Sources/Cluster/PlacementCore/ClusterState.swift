@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The replicated state machine of the control plane: what consensus applies its log to.
 ///

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Command {
     /// Whether the leader takes the command from another node (A70).

@@ -1,5 +1,5 @@
 import AccessCore
-import Identifiers
+import ApusIdentifiers
 import TimeAndChance
 
 /// What consensus orders: commands, each checked on its own when it is applied, never when it is proposed.

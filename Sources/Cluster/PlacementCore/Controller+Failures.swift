@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Declaring nodes down (`internals/decisions/0015-who-is-down.md`). A wrong verdict costs a restart of the
 /// accused process and a move of ownership, and nothing else: safety does not rest on it (R1 to R4).

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Keeps the consensus group as large as it should be, on disks that are there, and the map's record of it
 /// in step. One change at a time, learners first; consensus checks each once more.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// How long nodes have been up or down, as far as this leader has seen it.
 extension Controller {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What the leader of the consensus group does of its own accord: it grants partitions without an owner,
 /// moves copies to where the planner wants them, and keeps as many voters as there should be.

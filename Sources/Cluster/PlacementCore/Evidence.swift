@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What speaks for a node being down: hints, never proof (`docs/internals/decisions/0015-who-is-down.md`).
 public struct Evidence: Hashable, Sendable {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// A node's release and format versions, as it reports them to every other member.
 ///

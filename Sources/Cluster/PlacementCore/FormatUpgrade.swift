@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// One node's part in raising the cluster's format version.
 ///

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// A planned change of owner, which the owner is asked to make itself when it has come to a good place to
 /// stop (`docs/internals/decisions/0016-owners-hand-over.md`).

@@ -1,6 +1,6 @@
 import AccessCore
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// One change of the map; carries the new value, so applying it twice is harmless.
 public enum MapChange: Hashable, Sendable {

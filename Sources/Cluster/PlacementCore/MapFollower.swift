@@ -1,5 +1,5 @@
 import AccessCore
-import Identifiers
+import ApusIdentifiers
 
 /// A node's own copy of the map, which only ever gets newer (I9).
 public struct MapFollower: Hashable, Sendable {

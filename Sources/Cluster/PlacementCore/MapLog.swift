@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The recent changes of the map, for followers that ask from where they are. Every voter keeps one; it is
 /// not replicated, because it follows from the entries.

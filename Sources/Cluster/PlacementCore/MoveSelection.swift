@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Chooses the next moves towards the targets that the map has, within the limits.
 struct MoveSelection {

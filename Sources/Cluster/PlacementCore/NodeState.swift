@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import TimeAndChance
 
 /// What the control plane knows about a node.

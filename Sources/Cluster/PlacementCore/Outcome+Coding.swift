@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 extension Outcome: WireValue {
     init(from reader: inout ByteReader) throws(WireError) {

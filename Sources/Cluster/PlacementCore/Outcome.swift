@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What became of one command.
 public enum Outcome: Hashable, Sendable {

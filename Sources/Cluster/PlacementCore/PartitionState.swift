@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// Who holds a partition, and who owns it.
 public struct PartitionState: Hashable, Sendable {

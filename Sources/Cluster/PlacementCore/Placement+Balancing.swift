@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Placement {
     /// Draws copies to nodes that have far too few, up to their share, and sheds those of nodes that have far

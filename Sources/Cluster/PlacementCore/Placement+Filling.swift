@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Placement {
     /// Gives every partition as many copies as it can have.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The planner's working copy: the wanted copies of every partition, by the nodes' places in the map, and
 /// what that means for each node.

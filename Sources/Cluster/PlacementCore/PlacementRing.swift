@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// Weighted virtual points of nodes on the ring of hashes; partition p is the arc that begins at p/P.
 struct PlacementRing {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Proposes where copies should be, and the next moves towards that.
 ///

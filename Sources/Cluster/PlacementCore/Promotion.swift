@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What a member of an in-sync set says about its log of one partition.
 public struct LogReport: Hashable, Sendable {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What an operator is told, and should do.
 extension Refusal: CustomStringConvertible {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// Counts the changes of one partition's entry in the map, or of the settings, or of the voters.
 public struct Revision: RawRepresentable, Hashable, Comparable, Sendable {

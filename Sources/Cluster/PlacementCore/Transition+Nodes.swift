@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension Transition {
     /// Gives a starting process its node's next incarnation, or says why it may not be that node.

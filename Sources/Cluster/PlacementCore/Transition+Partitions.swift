@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension PartitionState {
     /// A member of the in-sync set becomes a learner: it keeps its data and may catch up.

@@ -1,5 +1,5 @@
 import AccessCore
-import Identifiers
+import ApusIdentifiers
 import TimeAndChance
 
 /// The application of one log entry: the map on its way to its next version, and what changed of it.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import TimeAndChance
 
 /// A value that is part of a record; the record around it carries the version.

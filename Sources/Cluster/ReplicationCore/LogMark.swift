@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// A place in a log: where, written in which epoch, and the link of the hash chain there.
 public struct LogMark: Hashable, Sendable, CustomStringConvertible {

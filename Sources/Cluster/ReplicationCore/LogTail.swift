@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import DequeModule
-import Identifiers
 
 /// The end of a partition's log as it is held in memory: marks of everything that may still be truncated, and
 /// the bytes of what replicas may still need.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import DequeModule
-import Identifiers
 
 /// All replicas of one process, and what they say to each other node gathered into one frame: the messages
 /// between nodes depend on peers and rounds, not on the number of partitions.

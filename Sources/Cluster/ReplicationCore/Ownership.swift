@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What the owner of an epoch knows of its replicas.
 public struct Ownership: Sendable {

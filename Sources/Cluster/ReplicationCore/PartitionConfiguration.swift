@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What the control plane has decided about one partition, as far as its replicas must know it.
 public struct PartitionConfiguration: Hashable, Sendable {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What an owner does before its epoch's first record if its process cannot prove its log complete
 /// (R20).

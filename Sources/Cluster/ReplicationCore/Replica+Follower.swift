@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What a replica does with what the owner of an epoch sends.
 extension Replica {

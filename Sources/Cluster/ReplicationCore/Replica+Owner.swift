@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What the owner of an epoch does.
 extension Replica {

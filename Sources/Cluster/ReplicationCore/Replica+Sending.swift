@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// How the owner feeds its replicas: without records until a replica says something, one append at a time
 /// until it is known where the logs agree, then as many as the window holds.

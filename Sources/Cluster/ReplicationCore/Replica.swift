@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// One partition's copy on one node: follower, learner or owner. Decides; writes and sends nothing itself.
 ///

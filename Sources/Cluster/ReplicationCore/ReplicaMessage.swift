@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What replicas of one partition say to one another; who says it comes with the connection.
 public enum ReplicaMessage: Hashable, Sendable {

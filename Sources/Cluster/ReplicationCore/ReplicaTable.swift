@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The replicas of one process, by partition. A replica is large, so it is changed where it lies.
 public struct ReplicaTable: Sendable {

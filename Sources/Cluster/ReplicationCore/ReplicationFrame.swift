@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// What one node says to another about many partitions, in one frame.
 ///

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The last frames of replication that reach a process before it is registered, and so before it has
 /// replicas.

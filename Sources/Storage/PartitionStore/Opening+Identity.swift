@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import DurableFiles
-import Identifiers
 
 /// Random numbers from where the configuration says.
 private struct Chance: RandomNumberGenerator {

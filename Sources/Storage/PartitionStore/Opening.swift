@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import DurableFiles
 import Foundation
-import Identifiers
 
 /// Opens a data directory step by step: lock, identity, tables, journal, replay.
 struct Opening {

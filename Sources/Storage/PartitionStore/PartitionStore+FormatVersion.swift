@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import DurableFiles
-import Identifiers
 import SQLiteDriver
 import Synchronization
 

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import DurableFiles
-import Identifiers
 import Synchronization
 
 /// What only members of a cluster do with their directory.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import Synchronization
 
 /// One node's data directory: a journal that makes records durable, and tables for each partition that

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import ReplicationCore
 
 /// What the journal held of one partition's log when the store was opened; for `Replica.init`.

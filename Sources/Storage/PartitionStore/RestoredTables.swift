@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import DurableFiles
 import Foundation
-import Identifiers
 import SQLiteDriver
 
 /// Tables of a backup that wait beside an empty data directory, in `restore/`, until it is formatted.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import ReplicationCore
 
 // Sealed bytes were proven when they were sealed, received or read back; only a field is taken out of them.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Where a node's data lies, and the bounds of what the store keeps waiting.
 public struct StoreConfiguration: Sendable {

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import DurableFiles
 import Foundation
-import Identifiers
 import SQLiteDriver
 
 /// What is in the data directory of a node that does not run, and whether it is whole. Changes nothing

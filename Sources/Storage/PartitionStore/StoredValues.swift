@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// Who a data directory belongs to (R11, R12, R15).
 public struct StoreIdentity: Hashable, Sendable {

@@ -1,5 +1,5 @@
-import CGatherVFS
-import CSQLite
+import CApusGatherVFS
+import CApusSQLite
 
 /// One open database file. Not thread-safe (`SQLITE_OPEN_NOMUTEX`): whoever owns it guards it with a lock or
 /// keeps it on one thread; the type is not `Sendable`, so the compiler watches over that.

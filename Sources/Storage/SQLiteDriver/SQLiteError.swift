@@ -1,4 +1,4 @@
-import CSQLite
+import CApusSQLite
 import Foundation
 
 /// What SQLite answered instead of success.

@@ -1,4 +1,4 @@
-import CSQLite
+import CApusSQLite
 
 /// A prepared statement, kept for many uses (`SQLITE_PREPARE_PERSISTENT`). Parameters count from 1, columns
 /// from 0. It must not be used after its connection is gone.

@@ -1,7 +1,7 @@
 import ApusClient
+import ApusIdentifiers
 import ClientProtocol
 import HTTPCalls
-import Identifiers
 import NIOHTTP1
 
 extension LoadRun {

@@ -1,8 +1,8 @@
 import ApusClient
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
 import HTTPCalls
-import Identifiers
 import NIOHTTP1
 import OperatorCommands
 import Synchronization

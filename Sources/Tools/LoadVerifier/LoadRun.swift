@@ -1,6 +1,6 @@
 import ApusClient
+import ApusIdentifiers
 import HTTPCalls
-import Identifiers
 import OperatorCommands
 import Synchronization
 

@@ -1,8 +1,8 @@
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import CuttingProxy
 import FakeActors
-import Identifiers
 import Logging
 import Synchronization
 import Testing

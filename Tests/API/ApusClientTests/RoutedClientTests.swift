@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import FakeActors
-import Identifiers
 import Logging
 import Synchronization
 import Testing

@@ -1,8 +1,8 @@
 import ActorHost
 import Apus
 import ApusHTTP
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import Logging
 import OutsideWorldServer
 import Synchronization

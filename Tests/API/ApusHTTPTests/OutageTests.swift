@@ -1,8 +1,8 @@
 import ActorHost
 import AnnouncedPrograms
 import Apus
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import OutsideWorldServer
 import Testing
 import WorkflowTrials

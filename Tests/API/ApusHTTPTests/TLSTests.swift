@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 import Foundation
 import NIOCore
 import NIOHTTP1

@@ -1,9 +1,9 @@
 import Apus
 import ApusClient
+import ApusIdentifiers
 import ApusTesting
 import ClientProtocol
 import Foundation
-import Identifiers
 import Testing
 import TimeAndChance
 

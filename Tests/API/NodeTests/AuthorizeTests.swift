@@ -1,9 +1,9 @@
 import Apus
 import ApusClient
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import Foundation
-import Identifiers
 import Logging
 import NIOHTTP1
 import NodeAssembly

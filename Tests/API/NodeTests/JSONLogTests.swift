@@ -1,8 +1,8 @@
 import Apus
+import ApusIdentifiers
 import ApusNode
 import ClientProtocol
 import Foundation
-import Identifiers
 import Logging
 import Testing
 import WorkflowCore

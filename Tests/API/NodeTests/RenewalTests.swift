@@ -1,8 +1,8 @@
 import Apus
+import ApusIdentifiers
 import ClientProtocol
 import ClusterMembership
 import Foundation
-import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport

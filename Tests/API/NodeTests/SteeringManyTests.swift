@@ -1,12 +1,12 @@
 import Apus
 import ApusClient
+import ApusIdentifiers
 import ApusNode
 import ArgumentParser
 import ClientProtocol
 import CuttingProxy
 import Foundation
 import HTTPCalls
-import Identifiers
 import Logging
 import NIOHTTP1
 import NodeAssembly

@@ -1,6 +1,6 @@
 import ActorHost
 import Apus
-import Identifiers
+import ApusIdentifiers
 import PartitionStore
 import Testing
 import WorkflowCore

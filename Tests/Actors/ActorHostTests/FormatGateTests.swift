@@ -1,8 +1,8 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 import PartitionStore
 import Testing
 import WorkflowTrials

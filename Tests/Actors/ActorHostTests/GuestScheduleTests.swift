@@ -1,8 +1,8 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 import PartitionStore
 import Synchronization
 import Testing

@@ -1,7 +1,7 @@
 import ActorHost
+import ApusIdentifiers
 import ByteCoding
 import Foundation
-import Identifiers
 import PartitionStore
 import Synchronization
 import WorkflowTrials

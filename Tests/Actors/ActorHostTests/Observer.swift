@@ -1,6 +1,6 @@
 import ActorHost
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import Synchronization
 import WorkflowTrials
 

@@ -1,7 +1,7 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import PartitionStore
 import Testing
 import WorkflowTrials

@@ -1,8 +1,8 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import Foundation
-import Identifiers
 import PartitionStore
 import ScheduleCore
 import TestAids

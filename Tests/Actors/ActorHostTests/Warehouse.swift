@@ -1,7 +1,7 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import WorkflowTrials
 
 /// Actors that write large records and newer formats on request.

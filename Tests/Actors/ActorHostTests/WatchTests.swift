@@ -1,8 +1,8 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 import Logging
 import Synchronization
 import Testing

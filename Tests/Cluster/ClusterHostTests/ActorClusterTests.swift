@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import ControlCore
-import Identifiers
 import MeshTransport
 import PlacementCore
 import Synchronization

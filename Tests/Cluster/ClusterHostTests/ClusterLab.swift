@@ -1,9 +1,9 @@
 import ActorHost
+import ApusIdentifiers
 import ClusterMembership
 import ConsensusCore
 import ConsensusStore
 import Foundation
-import Identifiers
 import Logging
 import MembershipCore
 import MeshProtocol

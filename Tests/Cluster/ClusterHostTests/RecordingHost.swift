@@ -1,8 +1,8 @@
 import ActorHost
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import Foundation
-import Identifiers
 import MailboxCore
 import PartitionStore
 import Synchronization

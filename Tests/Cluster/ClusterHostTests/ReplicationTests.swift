@@ -1,6 +1,6 @@
 import ActorHost
+import ApusIdentifiers
 import Foundation
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import PartitionStore

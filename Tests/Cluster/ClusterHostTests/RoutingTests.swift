@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ClientProtocol
 import ClusterMembership
 import ControlCore
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import PlacementCore

@@ -1,6 +1,6 @@
 import ActorHost
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import PartitionStore

@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ConsensusCore
 import ConsensusStore
 import Foundation
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import PartitionStore

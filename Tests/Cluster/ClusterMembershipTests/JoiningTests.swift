@@ -1,8 +1,8 @@
+import ApusIdentifiers
 import ClientProtocol
 import ConsensusCore
 import ConsensusStore
 import Foundation
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import PartitionStore

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ConsensusCore
-import Identifiers
 
 /// A node of the tests: a disk that survives, and a replica that does not.
 ///

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ConsensusCore
-import Identifiers
 import TimeAndChance
 
 /// One run from one seed: a cluster, what befalls it, and the time after.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import Foundation
-import Identifiers
 import Testing
 import TimeAndChance
 

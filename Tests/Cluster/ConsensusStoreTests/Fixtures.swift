@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ConsensusCore
 import Foundation
-import Identifiers
 
 @testable import ConsensusStore
 

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ConsensusCore
-import Identifiers
 import TimeAndChance
 
 @testable import ConsensusStore

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import ControlCore
-import Identifiers
 import Testing
 
 @Suite("Requests at an owner that does not respond") struct CallRouterTests {

@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import ConsensusCore
 import ControlCore
-import Identifiers
 import Testing
 
 @testable import PlacementCore

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ConsensusCore
 import ControlCore
-import Identifiers
 import PlacementCore
 import TimeAndChance
 

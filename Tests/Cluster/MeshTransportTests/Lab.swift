@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import MeshProtocol
 import Synchronization
 import TimeAndChance

@@ -1,5 +1,5 @@
 import AccessCore
-import Identifiers
+import ApusIdentifiers
 import PlacementCore
 import Testing
 import TimeAndChance

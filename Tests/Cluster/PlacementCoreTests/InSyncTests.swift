@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import PlacementCore
 import Testing
 

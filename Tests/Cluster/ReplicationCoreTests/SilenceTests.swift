@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import ReplicationCore
 import Testing
 

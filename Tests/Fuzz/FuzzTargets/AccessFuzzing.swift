@@ -1,6 +1,6 @@
 import AccessCore
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import TimeAndChance
 
 extension FuzzTarget {

@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import ConsensusCore
 import ConsensusStore
-import Identifiers
 
 extension FuzzTarget {
     /// What is accepted as a message between voters reads back the same after it was encoded anew.

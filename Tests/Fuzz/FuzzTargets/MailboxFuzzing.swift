@@ -1,7 +1,7 @@
 import ActorHost
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 import MailboxCore
 
 extension FuzzTarget {

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ClusterMembership
-import Identifiers
 import MeshProtocol
 import PlacementCore
 import TimeAndChance

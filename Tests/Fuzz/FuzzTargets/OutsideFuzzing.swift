@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import Foundation
-import Identifiers
 import OperatorCommands
 import SessionCore
 

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import ClusterHost
-import Identifiers
 
 /// What other nodes of the cluster may send for their clients.
 extension FuzzTarget {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 extension FuzzTarget {
     /// One record: what is accepted encodes to the same bytes again, because its header has one form only.

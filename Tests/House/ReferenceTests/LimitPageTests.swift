@@ -1,8 +1,8 @@
 import AccessCore
 import ActorDatabase
 import ApusClient
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import MailboxCore
 import PlacementCore
 import ScheduleCore

@@ -1,5 +1,5 @@
 import ActorDatabase
-import CSQLite
+import CApusSQLite
 import Testing
 
 @Suite("Refusals, limits and errors of an actor's database")

@@ -1,5 +1,5 @@
 import ActorDatabase
-import CSQLite
+import CApusSQLite
 import Foundation
 
 /// An ordinary file of SQLite, which says what is right.

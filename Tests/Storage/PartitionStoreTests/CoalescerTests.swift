@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import DurableFiles
 import Foundation
-import Identifiers
 import Testing
 import TimeAndChance
 

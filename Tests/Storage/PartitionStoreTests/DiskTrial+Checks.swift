@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import DurableFiles
 import FaultyDisk
-import Identifiers
 import ReplicationCore
 
 @testable import PartitionStore

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import FaultyDisk
-import Identifiers
 import ReplicationCore
 import Synchronization
 import TimeAndChance

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import FaultyDisk
 import Foundation
-import Identifiers
 import Testing
 
 @testable import PartitionStore

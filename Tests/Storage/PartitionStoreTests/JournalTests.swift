@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import Foundation
-import Identifiers
 import SQLiteDriver
 import Testing
 

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import Foundation
-import Identifiers
 import ReplicationCore
 import Synchronization
 import Testing

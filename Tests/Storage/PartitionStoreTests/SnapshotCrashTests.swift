@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import Dispatch
 import DurableFiles
 import Foundation
-import Identifiers
 import ReplicationCore
 import Synchronization
 import Testing

@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import Dispatch
 import Foundation
-import Identifiers
 import ReplicationCore
 import Synchronization
 import Testing

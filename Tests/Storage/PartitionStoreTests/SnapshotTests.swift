@@ -1,8 +1,8 @@
+import ApusIdentifiers
 import ByteCoding
 import Dispatch
 import DurableFiles
 import Foundation
-import Identifiers
 import ReplicationCore
 import Synchronization
 import Testing

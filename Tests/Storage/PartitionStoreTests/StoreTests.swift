@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import DequeModule
 import Foundation
-import Identifiers
 import SQLiteDriver
 import Testing
 

@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ArgumentParser
 import Dispatch
 import Foundation
-import Identifiers
 import OperatorCommands
 
 /// The program `apus-probe`.

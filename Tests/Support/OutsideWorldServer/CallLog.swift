@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// One call that the outside world received.
 public struct RecordedCall: Codable, Hashable, Sendable {

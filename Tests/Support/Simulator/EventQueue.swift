@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ClientRouting
 import ControlCore
 import HeapModule
-import Identifiers
 
 /// What happens next, in the order of time and, at one time, of planning.
 struct EventQueue {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ConsensusCore
-import Identifiers
 import PartitionStore
 import ReplicationCore
 

@@ -1,8 +1,8 @@
+import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
 import ConsensusCore
 import ControlCore
-import Identifiers
 import ReplicationCore
 
 /// What travels between machines, and between clients and machines.

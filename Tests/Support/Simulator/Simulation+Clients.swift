@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ControlCore
-import Identifiers
 import PlacementCore
 import ReplicationCore
 import ReplicationRounds

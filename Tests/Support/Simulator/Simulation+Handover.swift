@@ -1,6 +1,6 @@
 import ActorHost
+import ApusIdentifiers
 import ControlCore
-import Identifiers
 import PlacementCore
 
 /// Planned changes of owner, as `ControlDriver` and `MeshEventRouter` carry them out.

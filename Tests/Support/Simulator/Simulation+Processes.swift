@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ConsensusCore
 import ControlCore
-import Identifiers
 import MembershipCore
 import PartitionStore
 import PlacementCore

@@ -1,7 +1,7 @@
 import ActorHost
+import ApusIdentifiers
 import ConsensusCore
 import ControlCore
-import Identifiers
 import PlacementCore
 import ReplicationCore
 import ReplicationRounds

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import ReplicationCore
 
 /// The state machine of a simulated partition: a number that clients add one to, and the last answer that

@@ -1,8 +1,8 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
-import Identifiers
 import Logging
 import StoreInMemory
 

@@ -1,9 +1,9 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import Foundation
-import Identifiers
 import Logging
 import NodeAssembly
 import PartitionStore

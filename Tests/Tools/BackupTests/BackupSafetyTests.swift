@@ -1,5 +1,6 @@
 import AccessCore
 import Apus
+import ApusIdentifiers
 import ArgumentParser
 import ClientGateway
 import ClientProtocol
@@ -7,7 +8,6 @@ import ClusterMembership
 import ConsensusCore
 import ConsensusStore
 import Foundation
-import Identifiers
 import Logging
 import NIOHTTP1
 import NodeAssembly

@@ -1,8 +1,8 @@
 import Apus
 import ApusClient
+import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Identifiers
 import Logging
 import NodeAssembly
 import PartitionStore

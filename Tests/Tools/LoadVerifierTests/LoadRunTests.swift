@@ -1,9 +1,9 @@
 import AnnouncedPrograms
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import FakeActors
 import Foundation
-import Identifiers
 import Logging
 import NodeAssembly
 import OperatorCommands

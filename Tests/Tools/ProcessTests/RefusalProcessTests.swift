@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClusterMembership
 import Foundation
-import Identifiers
 import MeshProtocol
 import MeshTransport
 import NIOHTTP1

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 import MailboxCore
 
 /// Decides whether a record of an actor may be written: every node must be able to read it back.

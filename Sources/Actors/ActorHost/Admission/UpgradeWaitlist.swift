@@ -1,7 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 /// The work of a shard that waits for the cluster's format version to rise.

@@ -1,7 +1,7 @@
 import ActorDatabase
 import Apus
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import Logging
 import WorkflowCore
 

@@ -1,6 +1,6 @@
 import ActorDatabase
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import Logging
 
 /// Writes a database change that spans many records (see `StagingMarker`), at the pace of the state store.

@@ -1,6 +1,6 @@
 import AccessCore
 import Apus
-import CGuests
+import CApusGuests
 import ClientProtocol
 import DequeModule
 import Logging

@@ -1,4 +1,4 @@
-import CGuests
+import CApusGuests
 import Synchronization
 
 /// A thread that is with users' code while its shard goes on with another one.

@@ -1,4 +1,4 @@
-import CGuests
+import CApusGuests
 import Synchronization
 import TimeAndChance
 

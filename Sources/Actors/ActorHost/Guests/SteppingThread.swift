@@ -1,4 +1,4 @@
-import CGuests
+import CApusGuests
 import Synchronization
 
 /// A thread that runs the rounds of stepped hosts for whoever steps them, because a trap in users' code ends

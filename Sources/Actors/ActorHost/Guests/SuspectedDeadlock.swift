@@ -1,4 +1,4 @@
-import CGuests
+import CApusGuests
 
 /// Decides whether a blocked thread is the victim of an earlier trap, and so must not be blamed.
 ///

@@ -1,8 +1,8 @@
 import ActorDatabase
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 import Logging
 import MailboxCore
 import WorkflowCore

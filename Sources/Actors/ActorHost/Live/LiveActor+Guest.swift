@@ -1,8 +1,8 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import DequeModule
-import Identifiers
 import Logging
 import MailboxCore
 import TimeAndChance

@@ -1,8 +1,7 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import Logging
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 /// The end of the run's code in this life, which the code hears of by an error of its next operation.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 import Logging
 import MailboxCore
 import ScheduleCore

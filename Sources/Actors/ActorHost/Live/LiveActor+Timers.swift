@@ -1,8 +1,7 @@
+import ApusIdentifiers
 import DequeModule
-import Identifiers
 import MailboxCore
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 /// When an actor has to do something by itself.

@@ -1,15 +1,14 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import DequeModule
-import Identifiers
 import Logging
 import MailboxCore
 import PartitionStore
 import ScheduleCore
 import Synchronization
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 /// An actor in memory: its typed instance, its run, its queues, and who waits for it.

@@ -1,10 +1,10 @@
 import ActorDatabase
 import Apus
+import ApusIdentifiers
 import ByteCoding
-import CGuests
+import CApusGuests
 import ClientProtocol
 import DequeModule
-import Identifiers
 import Synchronization
 import TimeAndChance
 

@@ -1,5 +1,5 @@
 import Apus
-import Identifiers
+import ApusIdentifiers
 import WorkflowCore
 
 /// A step that the run's code waits for, and the effect that runs for it. Its attempts are `RunCore`'s.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import WorkflowCore
 
 /// How an actor stands at a moment.

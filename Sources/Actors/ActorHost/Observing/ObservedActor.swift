@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import WorkflowCore
 
 /// An actor that somebody observes, in memory or not: what its observers were told, and what has changed

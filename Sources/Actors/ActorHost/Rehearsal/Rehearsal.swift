@@ -1,6 +1,6 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import Logging
 import PartitionStore
 import Synchronization

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The actors that a shard has in memory, by address, with a cursor that visits them in turn for eviction.
 ///

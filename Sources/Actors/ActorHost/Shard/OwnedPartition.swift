@@ -1,7 +1,7 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import DequeModule
-import Identifiers
 import PartitionStore
 import TimeAndChance
 

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import MailboxCore
 
 /// Carries messages of one partition to another one that another node owns.

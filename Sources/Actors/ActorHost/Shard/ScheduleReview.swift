@@ -1,14 +1,13 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import DequeModule
-import Identifiers
 import Logging
 import PartitionStore
 import ScheduleCore
 import Synchronization
 import TimeAndChance
 import TimeZones
-import TimerCore
 
 /// Corrects the due times of a shard's cron schedules after the rules of a time zone change.
 ///

@@ -1,7 +1,7 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 import Logging
 import MailboxCore
 import PartitionStore

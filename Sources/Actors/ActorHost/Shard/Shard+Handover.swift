@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 
 /// What is asked of a host whose partition is to have another owner.
 package enum HandoverRequest: Sendable {

@@ -1,11 +1,10 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import Identifiers
 import Logging
 import MailboxCore
 import PartitionStore
-import TimerCore
 
 /// Messages from this shard's actors to others: they are part of the record of their turn, leave after its
 /// commit (R17), and are sent again until the destination has them (W60).

@@ -1,12 +1,11 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import DequeModule
-import Identifiers
 import Logging
 import PartitionStore
 import Synchronization
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 /// Taking partitions over and giving them up.

@@ -1,6 +1,6 @@
 import Apus
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import WorkflowCore
 
 /// Requests that wait for the end of a run, whose actor need not be in memory meanwhile.

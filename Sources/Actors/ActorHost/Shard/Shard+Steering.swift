@@ -1,6 +1,6 @@
 import Apus
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import PartitionStore
 import WorkflowCore
 

@@ -1,15 +1,14 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
-import CAllocator
+import CApusAllocator
 import ClientProtocol
 import DequeModule
-import Identifiers
 import Logging
 import MailboxCore
 import PartitionStore
 import Synchronization
 import TimeAndChance
-import TimerCore
 import WorkflowCore
 
 /// A share of a node's partitions and the actors in them, all on one thread at a time.

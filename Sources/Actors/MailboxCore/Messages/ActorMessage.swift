@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// A message of one actor to another, or the answer to one (W60).
 public struct ActorMessage: Hashable, Sendable {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// How far a partition has performed the messages from others, so that each counts once (W60).
 /// Decisions only.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// The direction of a stream of messages. Answers have a stream of their own, because they can always be
 /// taken: they must not wait behind a message for a queue that is full until the answer comes.

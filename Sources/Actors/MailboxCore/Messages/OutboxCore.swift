@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// The messages of a partition's actors to others that are not known to have arrived (W60). Decisions only.
 ///

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// A message to another actor that could not be delivered, kept for people with the actor that sent it.
 public struct UndeliveredMessage: Hashable, Sendable {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension ByteWriter {
     /// The kind, then the parts of the key.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension JournalRecord {
     /// What a record says in front of its body.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// One entry of a partition's log: the header of a record and its body, which is what one turn of one
 /// actor did.

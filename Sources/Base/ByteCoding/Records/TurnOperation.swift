@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The parts of an actor that are stored as one value each.
 public enum ActorField: UInt8, CaseIterable, Sendable {

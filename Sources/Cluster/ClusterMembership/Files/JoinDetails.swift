@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import MeshProtocol
 import PlacementCore
 

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import PlacementCore
 
 /// The text of the file `member`: one word and its values a line, the last line is the CRC-32C of those

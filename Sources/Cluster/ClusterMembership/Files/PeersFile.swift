@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import MeshProtocol
 
 /// The text of the file `peers`: a title, then a line `NODE HOST:PORT` for each. Without a checksum: an

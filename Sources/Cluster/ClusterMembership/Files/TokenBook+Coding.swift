@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import TimeAndChance
 
 /// The bytes of the file `tokens`; they hold keys, so the file is its owner's alone.

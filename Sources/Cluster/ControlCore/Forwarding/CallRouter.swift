@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import TimeAndChance
 
 /// Decides where a node sends each request, when it repeats one, and when it fails one. A value without I/O.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 
 /// The calls between one node and the others, in both directions. A value without I/O.
 package struct PeerLedger<Caller> {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ClientProtocol
-import Identifiers
 import TimeAndChance
 
 /// A request on its way to the owner of its actor.

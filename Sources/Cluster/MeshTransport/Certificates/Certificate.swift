@@ -1,5 +1,5 @@
-import COpenSSL
-import Identifiers
+import ApusIdentifiers
+import CApusOpenSSL
 import MeshProtocol
 import TLSStream
 import TimeAndChance

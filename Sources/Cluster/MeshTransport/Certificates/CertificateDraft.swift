@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 import TimeAndChance
 
 #if canImport(Glibc)

@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// Why a key, a certificate or a token cannot be used; each case is a sentence that says what to do. None
 /// holds a secret (A71).

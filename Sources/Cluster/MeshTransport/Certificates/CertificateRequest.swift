@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// A public key, signed with its private key (PKCS #10, RFC 2986). It names nobody: that is up to the
 /// authority.

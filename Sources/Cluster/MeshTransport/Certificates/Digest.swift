@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// SHA-256 (FIPS 180-4), and HMAC with it (RFC 2104).
 enum Digest {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// What a new node sends to a member. It holds no secret; only who knows the token can make it.
 public struct JoinRequest: Hashable, Sendable {

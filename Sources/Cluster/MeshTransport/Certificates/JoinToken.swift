@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// A secret that lets a new node ask any member for its certificate, and recognise a true member by its
 /// answer: the fingerprint of the cluster's authority and 32 random bytes. Good for as long as the members

@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// Bytes that OpenSSL reads or writes.
 enum MemoryBIO {

@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 import MeshProtocol
 import TimeAndChance
 

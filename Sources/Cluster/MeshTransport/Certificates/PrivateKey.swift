@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// A private key: Ed25519 (RFC 8410) when made here. Its bytes leave it only through `pem`.
 ///

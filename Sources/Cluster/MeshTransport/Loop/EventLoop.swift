@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 
 /// One thread that runs one libuv loop, and the executor of the actors that live on it.
 ///

@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 import Synchronization
 
 #if canImport(Glibc)

@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 
 /// A timer of the loop. Used on the loop's thread only; `close` ends it for good.
 package final class LoopTimer {

@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 import MeshProtocol
 
 #if canImport(Glibc)

@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 import MeshProtocol
 
 /// Who is told of a `TCPListener`'s connections, on the loop's thread.

@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 import MeshProtocol
 
 /// Who is told what happens to a `TCPSocket`, on the loop's thread.

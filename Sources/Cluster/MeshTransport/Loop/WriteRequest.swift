@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 
 /// Bytes on their way to a socket; owns them and the request until libuv calls back.
 final class WriteRequest {

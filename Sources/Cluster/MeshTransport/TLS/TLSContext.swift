@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// How this node proves itself and whom it believes: TLS 1.3 only, both sides with certificates of the
 /// cluster's authority, no other roots, no resumption.

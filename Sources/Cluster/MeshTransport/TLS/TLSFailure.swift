@@ -1,4 +1,4 @@
-import COpenSSL
+import CApusOpenSSL
 
 /// Says in a sentence what went wrong in TLS and what to do about it.
 enum TLSFailure {

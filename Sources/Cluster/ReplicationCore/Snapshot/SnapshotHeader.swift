@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// What a snapshot of one partition's tables is: everything about it but its bytes.
 ///

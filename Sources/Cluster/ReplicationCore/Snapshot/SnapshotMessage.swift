@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// What an owner says to a replica that it sends a snapshot to; each in a frame of its own.
 ///

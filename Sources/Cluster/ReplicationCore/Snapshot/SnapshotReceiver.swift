@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The replica's side of one snapshot on its way: takes chunks in order, says how far they are written, and
 /// has the whole put in place. Writes and sends nothing itself.

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The owner's side of one snapshot on its way to one replica: a few chunks at a time, and from where the
 /// replica is after a connection was lost. Reads and sends nothing itself.

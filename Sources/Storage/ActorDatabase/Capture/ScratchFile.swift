@@ -1,4 +1,4 @@
-import CCaptureVFS
+import CApusCaptureVFS
 import Foundation
 
 /// An anonymous temporary file, which disappears when it is released or the process exits.

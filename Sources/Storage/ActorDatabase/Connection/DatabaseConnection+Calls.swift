@@ -1,6 +1,6 @@
 import ByteCoding
-import CCaptureVFS
-import CSQLite
+import CApusCaptureVFS
+import CApusSQLite
 
 /// What SQLite asks the connection for, by pointers to functions of C.
 extension DatabaseConnection {

@@ -1,6 +1,6 @@
 import ByteCoding
-import CCaptureVFS
-import CSQLite
+import CApusCaptureVFS
+import CApusSQLite
 
 /// One connection of SQLite to the pages of an actor. One thread uses it at a time.
 final class DatabaseConnection {

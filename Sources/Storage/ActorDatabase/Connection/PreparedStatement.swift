@@ -1,4 +1,4 @@
-import CSQLite
+import CApusSQLite
 
 /// One statement that SQLite has compiled. Its connection finalizes it.
 final class PreparedStatement {

@@ -1,4 +1,4 @@
-import CSQLite
+import CApusSQLite
 
 /// What SQL of an actor may do. SQLite asks for each action while it compiles a statement.
 enum StatementRules {

@@ -1,5 +1,5 @@
-import CCaptureVFS
-import CSQLite
+import CApusCaptureVFS
+import CApusSQLite
 
 /// Performs the statements of one text.
 struct StatementRun {

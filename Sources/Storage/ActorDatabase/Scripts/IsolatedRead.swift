@@ -1,5 +1,5 @@
 import ByteCoding
-import CCaptureVFS
+import CApusCaptureVFS
 import Foundation
 
 /// Runs a read-only script on its own thread and connection.

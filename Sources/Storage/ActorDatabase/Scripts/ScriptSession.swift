@@ -1,4 +1,4 @@
-import CSQLite
+import CApusSQLite
 
 /// One execution of a script that was written for a standalone SQLite file, such as a migration or a dump.
 ///

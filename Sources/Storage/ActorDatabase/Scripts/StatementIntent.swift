@@ -1,4 +1,4 @@
-import CSQLite
+import CApusSQLite
 
 /// What a statement of a script asks for, as SQLite's authorizer reports it while compiling the statement.
 enum StatementIntent: Equatable {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// One actor as the tables of its partition had it, or a piece of that.
 ///

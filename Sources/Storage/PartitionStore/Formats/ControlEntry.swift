@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import ReplicationCore
 
 /// What a row of the journal says about a partition's log besides its records, in order with them. All

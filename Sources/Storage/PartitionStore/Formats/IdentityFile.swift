@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// The text of the file `identity`: one word and one value a line, the last line is the CRC-32C of those
 /// before.

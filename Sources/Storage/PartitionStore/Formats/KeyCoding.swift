@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// The form of an actor's key in the tables, whose byte order is the order of `ActorKey`.
 ///

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// Reads the entries of a row whose checksum was proven.
 enum RowEntries {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Gathers entries into one row of the journal, up to a cap, and remembers how far each partition got.
 struct BatchBuilder {

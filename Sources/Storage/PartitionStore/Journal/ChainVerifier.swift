@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import ReplicationCore
 
 /// Proves that the journal's rows follow each other, that the records of each partition do, also where a log

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// What only the journal's thread touches: the journal, its witness, and the row that is being gathered.
 struct JournalRows {

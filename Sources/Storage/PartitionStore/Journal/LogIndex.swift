@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import ReplicationCore
 
 /// Where the records of each partition's log lie in the journal, and what the journal tells about its epochs.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import DurableFiles
-import Identifiers
 
 /// The journal as it was found and proven when the directory was opened.
 struct RecoveredJournal {

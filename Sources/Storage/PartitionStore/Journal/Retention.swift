@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Which rows the journal still holds, in runs of neighbouring rows, and which of them nothing needs any
 /// more.

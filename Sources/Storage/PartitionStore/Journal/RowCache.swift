@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import ReplicationCore
 
 /// Rows that were read lately, taken apart. A row holds records of many partitions, and replicas that lag ask

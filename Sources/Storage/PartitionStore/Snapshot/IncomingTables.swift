@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import DurableFiles
 import Foundation
-import Identifiers
 import ReplicationCore
 import Synchronization
 

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import Synchronization
 
 /// Which records the journal keeps although the tables have them, because a replica will need them: as long

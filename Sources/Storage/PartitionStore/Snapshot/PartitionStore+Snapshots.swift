@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import ReplicationCore
 
 /// Whole partitions, for replicas that the journal does not reach back to

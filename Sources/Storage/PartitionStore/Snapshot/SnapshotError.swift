@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Why a snapshot cannot be made, read, written or put in place. The store itself goes on, unless its own
 /// files failed.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import DurableFiles
-import Identifiers
 import ReplicationCore
 import Synchronization
 

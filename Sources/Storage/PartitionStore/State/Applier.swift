@@ -1,7 +1,7 @@
-import CAllocator
+import ApusIdentifiers
+import CApusAllocator
 import DequeModule
 import Foundation
-import Identifiers
 import ReplicationCore
 import Synchronization
 

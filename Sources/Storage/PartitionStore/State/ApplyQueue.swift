@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import ReplicationCore
 
 /// Durable records that wait until they are committed and then applied, by partition.

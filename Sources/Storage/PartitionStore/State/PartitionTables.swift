@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import DurableFiles
-import Identifiers
 import Synchronization
 
 /// One partition's tables, made when its first record is applied, behind a lock: readers of the partition

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import SQLiteDriver
 
 /// The databases of actors: items of the space `.page` (`PageItems`), in tables of their own.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import DurableFiles
-import Identifiers
 import SQLiteDriver
 
 /// The tables of one partition: what its committed records add up to. Not durable at commit

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import DequeModule
-import Identifiers
 import Synchronization
 
 /// Counts what the tables of all partitions share.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 
 /// Reduces the turns of many records to the least that must be written: the last value of each field, no item
 /// that is deleted later, nothing of an actor that ends.

@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import Foundation
-import Identifiers
 import NIOHTTP1
 import PartitionStore
 import WorkflowCore

@@ -1,8 +1,8 @@
 import AccessCore
+import ApusIdentifiers
 import ByteCoding
 import DurableFiles
 import Foundation
-import Identifiers
 import PartitionStore
 
 /// One backup: what each partition was at moments that fit together.

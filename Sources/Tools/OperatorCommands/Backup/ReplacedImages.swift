@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ByteCoding
 import DurableFiles
 import Foundation
-import Identifiers
 import PartitionStore
 
 /// What restores have replaced of one actor: numbered files in `replaced/`, of which none is overwritten.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
-import Identifiers
 
 /// Names the actors that a command concerns: one, or all that fit.
 struct ActorSelection: ParsableArguments {

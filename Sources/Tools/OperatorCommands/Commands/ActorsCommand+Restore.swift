@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ArgumentParser
 import Foundation
-import Identifiers
 import PartitionStore
 
 extension ActorsCommand {

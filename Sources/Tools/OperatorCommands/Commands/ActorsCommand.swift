@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
-import Identifiers
 
 struct ActorsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

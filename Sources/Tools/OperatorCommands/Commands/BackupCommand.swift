@@ -1,7 +1,7 @@
 import AccessCore
+import ApusIdentifiers
 import ArgumentParser
 import Foundation
-import Identifiers
 import PartitionStore
 
 struct BackupCommand: AsyncParsableCommand {

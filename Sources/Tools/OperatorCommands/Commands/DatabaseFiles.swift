@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
 import Foundation
-import Identifiers
 
 extension ActorsCommand {
     struct ExportDatabase: AsyncParsableCommand {

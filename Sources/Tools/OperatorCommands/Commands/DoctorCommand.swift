@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ArgumentParser
-import Identifiers
 import PartitionStore
 
 struct DoctorCommand: ParsableCommand {

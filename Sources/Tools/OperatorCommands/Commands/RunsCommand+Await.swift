@@ -1,8 +1,8 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
 import Foundation
 import HTTPCalls
-import Identifiers
 import NIOHTTP1
 
 extension RunsCommand {

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import ArgumentParser
-import Identifiers
 
 extension RunsCommand {
     struct Stuck: AsyncParsableCommand {

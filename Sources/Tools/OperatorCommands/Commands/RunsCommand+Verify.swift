@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
 import Foundation
-import Identifiers
 
 /// Looks before a deploy whether runs would go on with the new program.
 extension RunsCommand {

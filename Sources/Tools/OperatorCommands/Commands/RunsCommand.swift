@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
 import Foundation
-import Identifiers
 
 struct RunsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

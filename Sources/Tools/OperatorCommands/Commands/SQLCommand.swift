@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
 import Foundation
-import Identifiers
 import SQLValues
 
 /// SQL on the database of one actor.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
-import Identifiers
 
 struct SchedulesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

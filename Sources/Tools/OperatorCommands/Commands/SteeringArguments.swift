@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
 import Foundation
-import Identifiers
 import NIOHTTP1
 
 /// Names the actors that a command steers, and the person who gives it.

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
-import Identifiers
 import NIOHTTP1
 
 struct TokensCommand: AsyncParsableCommand {

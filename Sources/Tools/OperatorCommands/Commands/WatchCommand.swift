@@ -1,7 +1,7 @@
 import ApusClient
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
-import Identifiers
 
 extension RunsCommand {
     struct Watch: AsyncParsableCommand {

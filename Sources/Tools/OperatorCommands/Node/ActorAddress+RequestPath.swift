@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 extension ActorAddress {
     /// The actor's path in an HTTP request.

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import Foundation
-import Identifiers
 
 /// The reason that a project cannot be created.
 package struct ProjectError: Error, Hashable, CustomStringConvertible {

@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Actors as text.
 package enum ActorText {

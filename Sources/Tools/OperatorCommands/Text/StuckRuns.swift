@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 
 /// Picks the runs that a person should look at: those that wait for code or for a person, and those that have
 /// been at one place for much longer than others of their kind.

@@ -1,10 +1,10 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
 import ClusterMembership
 import Foundation
-import Identifiers
 import Logging
 import MeshProtocol
 import MeshTransport

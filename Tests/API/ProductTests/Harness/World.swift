@@ -1,9 +1,9 @@
 import ActorHost
+import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
 import Foundation
 import HTTPCalls
-import Identifiers
 import NIOHTTP1
 import OperatorCommands
 

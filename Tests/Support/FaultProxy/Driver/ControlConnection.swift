@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 import MeshTransport
 
 /// A connection over which commands come, one a line. Each is answered by lines, of which the last begins

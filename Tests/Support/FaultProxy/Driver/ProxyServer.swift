@@ -1,4 +1,4 @@
-import CLibUV
+import CApusLibUV
 import MeshProtocol
 import MeshTransport
 import TimeAndChance

@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import HeapModule
-import Identifiers
 import MembershipCore
 import TimeAndChance
 

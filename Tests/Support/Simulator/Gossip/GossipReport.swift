@@ -1,4 +1,4 @@
-import Identifiers
+import ApusIdentifiers
 import MembershipCore
 
 /// What came out of a trial. Times are in virtual seconds.

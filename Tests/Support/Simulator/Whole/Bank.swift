@@ -1,5 +1,5 @@
 import Apus
-import Identifiers
+import ApusIdentifiers
 import Synchronization
 
 /// What runs on the simulated nodes: accounts that send money to each other, tellers whose runs call them,

@@ -1,5 +1,5 @@
+import ApusIdentifiers
 import FaultyDisk
-import Identifiers
 import PartitionStore
 import ReplicationCore
 

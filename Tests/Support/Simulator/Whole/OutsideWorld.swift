@@ -1,5 +1,5 @@
 import Apus
-import Identifiers
+import ApusIdentifiers
 
 /// What the code of one process reaches of the outside world. Calls gather until the simulation takes them.
 ///

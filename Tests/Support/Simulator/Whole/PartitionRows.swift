@@ -1,6 +1,6 @@
 import ActorHost
+import ApusIdentifiers
 import ByteCoding
-import Identifiers
 import PartitionStore
 import ReplicationCore
 import WorkflowCore

@@ -1,7 +1,7 @@
 import ActorHost
+import ApusIdentifiers
 import ClientProtocol
 import ControlCore
-import Identifiers
 import MailboxCore
 import PlacementCore
 

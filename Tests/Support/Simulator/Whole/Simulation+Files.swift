@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ByteCoding
 import FaultyDisk
-import Identifiers
 import PartitionStore
 import PlacementCore
 import ReplicationCore

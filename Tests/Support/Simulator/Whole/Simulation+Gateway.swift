@@ -1,8 +1,8 @@
 import ActorHost
+import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
 import ControlCore
-import Identifiers
 import PlacementCore
 import SessionCore
 

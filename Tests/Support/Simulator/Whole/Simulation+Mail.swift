@@ -1,6 +1,6 @@
 import ActorHost
+import ApusIdentifiers
 import ControlCore
-import Identifiers
 import MailboxCore
 import PlacementCore
 import ReplicationCore

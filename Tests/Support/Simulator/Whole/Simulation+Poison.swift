@@ -1,7 +1,7 @@
 import ActorHost
+import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
-import Identifiers
 import PartitionStore
 import WorkflowCore
 

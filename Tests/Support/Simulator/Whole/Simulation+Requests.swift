@@ -1,7 +1,7 @@
+import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
 import ControlCore
-import Identifiers
 import PlacementCore
 
 /// Clients of actors: each makes one request after the other. Some of those that only look do so for a

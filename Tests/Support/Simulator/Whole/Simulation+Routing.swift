@@ -1,6 +1,6 @@
+import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
-import Identifiers
 import TimeAndChance
 
 /// Clients of whole nodes decide with the real `RoutingCore`; its sockets and its clock are played here, and

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
-const pages = "../../../../Sources/Clients/CInspectorPages/pages/inspector"
+const pages = "../../../../inspector/pages/inspector"
 const { grow } = await import(`${pages}/tree.js`)
 const { fold } = await import(`${pages}/folding.js`)
 const { layout } = await import(`${pages}/graph-layout.js`)

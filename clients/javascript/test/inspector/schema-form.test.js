@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
-const pages = "../../../../Sources/Clients/CInspectorPages/pages/inspector"
+const pages = "../../../../inspector/pages/inspector"
 const { begin, turn, typesOf, valueOf } = await import(`${pages}/schema-form.js`)
 
 const optional = schema => ({ anyOf: [schema, { type: "null" }] })

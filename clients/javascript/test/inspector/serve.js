@@ -3,7 +3,7 @@ import { createServer, request } from "node:http"
 import { connect } from "node:net"
 import { fileURLToPath } from "node:url"
 
-const pages = new URL("../../../../Sources/Clients/CInspectorPages/pages/", import.meta.url)
+const pages = new URL("../../../../inspector/pages/", import.meta.url)
 const types = { html: "text/html; charset=utf-8", js: "text/javascript; charset=utf-8",
   css: "text/css; charset=utf-8", svg: "image/svg+xml" }
 

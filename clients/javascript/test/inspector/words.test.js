@@ -2,7 +2,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { merge, rangesOf } from "../../src/changes.js"
 
-const pages = "../../../../Sources/Clients/CInspectorPages/pages/inspector"
+const pages = "../../../../inspector/pages/inspector"
 const { explain } = await import(`${pages}/sentence.js`)
 const { duration, instant } = await import(`${pages}/words.js`)
 const route = await import(`${pages}/route.js`)

@@ -1,0 +1,69 @@
+import AccessCore
+import ApusIdentifiers
+import ClientProtocol
+
+/// What the `authorize` of a kind has said about a request.
+enum KindVerdict: Sendable {
+    case notAsked
+    case allowed
+    case refused(ActorError)
+}
+
+/// Kinds that decide for themselves. A connection asks first, and brings the verdict to `admit`.
+extension AccessGate {
+    /// Asks the kind of an actor, if it has a say.
+    /// - Parameter operation: nil for operators' commands, which no kind decides about.
+    /// - Returns: false if `reply` will not be called.
+    func askKind(
+        of actor: ActorAddress, about operation: AccessRequest.Operation?, _ pass: AccessPass,
+        reply: @autoclosure () -> @Sendable (KindVerdict) -> Void
+    ) -> Bool {
+        guard let authorizer = policy.authorizers[actor.kind.name], let operation,
+            let caller = try? caller(pass), case let scope = operation == .read ? AccessScopes.read : .call,
+            !caller.isAboveKinds(for: scope), caller.may(scope, at: actor)
+        else { return false }
+        let reply = reply()
+        // Or a caller past the limit would still keep the kind's one thread from all others.
+        guard !isLimited(caller, pass) else {
+            reply(.refused(.limited))
+            return true
+        }
+        authorizer(caller, AccessRequest(key: actor.key, operation: operation)) {
+            reply($0.map(KindVerdict.refused) ?? .allowed)
+        }
+        return true
+    }
+
+    /// Whether the kind of the actor decides about that caller.
+    func kindDecides(about caller: Caller, for scope: AccessScopes, at actor: ActorAddress) -> Bool {
+        policy.authorizers[actor.kind.name] != nil && !caller.isAboveKinds(for: scope)
+    }
+
+    /// A list shows states, and no kind is asked about each of them.
+    func scope(forListing kind: String?) -> AccessScopes {
+        policy.authorizers.keys.contains { kind == nil || $0 == kind } ? .operate : .read
+    }
+}
+
+extension Caller {
+    /// A bug in `authorize` must not lock operators out. Without tokens, their calls count as anybody's.
+    fileprivate func isAboveKinds(for scope: AccessScopes) -> Bool {
+        scopes.contains(.operate) && (name != nil || scope != .call)
+    }
+}
+
+extension AccessRequest.Operation {
+    /// - Returns: nil for operators' commands.
+    init?(_ operation: ActorRequest.Operation) {
+        switch operation {
+        case .getOrCreate, .create: self = .create
+        case .action(let name, _): self = .action(name)
+        case .send(let queue, _, _), .request(let queue, _, _, _): self = .send(queue: queue)
+        case .awaitRun: self = .awaitRun
+        case _ where operation.scope == .read: self = .read
+        default: return nil
+        }
+    }
+
+    init(event: String) { self = event == ClientWire.changes ? .read : .subscribe(event: event) }
+}

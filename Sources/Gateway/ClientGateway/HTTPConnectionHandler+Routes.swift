@@ -1,0 +1,143 @@
+import AccessCore
+import ApusIdentifiers
+import ClientProtocol
+import NIOCore
+import NIOHTTP1
+import SessionCore
+
+/// What is done for each route.
+extension HTTPConnectionHandler {
+    /// Why the client is not let in, whatever it asks for.
+    func refusal(of exchange: HTTPExchange) -> ActorError? {
+        guard gateway.access.policy.operatorDigest != nil else { return nil }
+        switch exchange.route {
+        case .failure, .success(.health), .success(.page), .success(.connect), .success(.cluster(.admit)),
+            .success(.cluster(.describe)):
+            return nil
+        default: break
+        }
+        do throws(ActorError) { _ = try gateway.access.caller(exchange.pass) } catch { return error }
+        return nil
+    }
+
+    func perform(_ exchange: HTTPExchange) {
+        if exchange.isPreflight { return answer(.preflight) }
+        if let refusal = refusal(of: exchange) { return answer(HTTPAnswer(refusal)) }
+        switch exchange.route {
+        // Whoever watches the node does not need it.
+        case .success(.health), .success(.status), .success(.metrics), .success(.cluster): break
+        default: gateway.departure.noteRequest()
+        }
+        switch exchange.route {
+        case .failure(let refusal): answer(HTTPAnswer(refusal))
+        case .success(.connect):
+            let error = ActorError(
+                "upgrade_required",
+                """
+                this path requires WebSocket version 13 with the subprotocol \(ClientWire.subprotocol) or \
+                \(ClientWire.subprotocolCBOR)
+                """, group: "request")
+            answer(HTTPAnswer(error))
+        case .success(.page(let path)):
+            let page = gateway.configuration.servesInspector ? InspectorPage.all[path] : nil
+            answer(page.map(HTTPAnswer.init) ?? HTTPAnswer(HTTPRoute.nothing))
+        case .success(.document(let path)):
+            guard let document = gateway.configuration.documents[path] else {
+                return answer(HTTPAnswer(HTTPRoute.nothing))
+            }
+            fetch { _ in Payload(await document.make()) }
+        case .success(.actor(let address, let verb)): submit(exchange, address, verb)
+        case .success(.databaseUnlessActor(_, let actor)): submit(exchange, actor, .describe)
+        case .success(.events(let actor, let event, let position, let other)):
+            stream(
+                exchange,
+                .init(
+                    id: exchange.number, actor: actor, event: event, after: exchange.lastEventID ?? position),
+                unlessActor: other)
+        case .success(.metrics):
+            let (backups, secure) = (gateway.backups, gateway.configuration.secure)
+            fetch(needing: .read) { service in
+                let own = backups.figures() + (secure?.certificate.figures ?? [])
+                return Payload(NodeFigure.text(await service.figures() + own))
+            }
+        case .success(.health) where gateway.departure.hasBegun: answer(HTTPAnswer(.stopping))
+        case .success(.health), .success(.status):
+            guard !isStopping else { return answer(HTTPAnswer(.stopping)) }
+            if let obstacle = gateway.service.obstacle { return answer(HTTPAnswer(obstacle)) }
+            fetch { service in await service.status() }
+        case .success(.cluster(.describe)):
+            fetch { [gateway, pass = exchange.pass] (_) throws(ActorError) in
+                try await gateway.describeCluster(to: pass)
+            }
+        case .success(.cluster(let operation)):
+            let cluster = gateway.cluster
+            administer(
+                exchange, "cluster \(operation.name)", isChange: operation.isChange, needs: operation.scope
+            ) { (body) throws(ActorError) in try await cluster.perform(operation, body) }
+        case .success(.access), .success(.backup), .success(.audit): operate(exchange)
+        case .success(.list(let kind, let after, let limit, let filter)):
+            fetch(needing: gateway.access.scope(forListing: kind), of: kind) {
+                [gateway] (_) throws(ActorError) in
+                try await gateway.list(kind: kind, after: after, limit: limit, filter)
+            }
+        case .success(.steerMany): steerMany(exchange)
+        }
+    }
+
+    private func steerMany(_ exchange: HTTPExchange) {
+        guard case .success(.steerMany(let name, let kind, let after, let limit, var filter)) = exchange.route
+        else { return }
+        let (steering, identity): (Steering, RequestIdentity?)
+        do throws(ActorError) {
+            (steering, identity) = (try exchange.steering(name), try exchange.identity)
+        } catch { return answer(HTTPAnswer(error)) }
+        if filter.statuses.isEmpty { filter.statuses = Set(steering.usualStatuses) }
+        filter.fields = ["key"]
+        let (pass, from) = (exchange.pass, address)
+        fetch { [gateway, filter] (_) throws(ActorError) in
+            try gateway.admit(steering, of: kind, showing: pass, from: from)
+            let page = try await gateway.pick(kind: kind, after: after, limit: limit, filter)
+            return await gateway.give(steering, toAllOf: page, as: identity, showing: pass, from: from)
+        }
+    }
+
+    /// What concerns the node itself.
+    private func operate(_ exchange: HTTPExchange) {
+        switch exchange.route {
+        case .success(.access(let operation)):
+            let access = gateway.access
+            administer(exchange, "tokens \(operation.name)", isChange: operation != .list, needs: .cluster) {
+                (body) throws(ActorError) in try await access.perform(operation, body)
+            }
+        case .success(.backup(let operation)):
+            let backups = gateway.backups
+            administer(exchange, "backup", isChange: operation == .hold, needs: .cluster) {
+                (_) throws(ActorError) in try await backups.perform(operation)
+            }
+        case .success(.audit(let limit)):
+            let trail = gateway.configuration.audit
+            administer(exchange, "audit", isChange: false, needs: .operate) { _ in
+                trail?.last(limit) ?? Payload("{\"entries\":[]}")
+            }
+        default: answer(HTTPAnswer(HTTPRoute.nothing))
+        }
+    }
+
+    private func administer(
+        _ exchange: HTTPExchange, _ command: String, isChange: Bool, needs scope: AccessScopes?,
+        _ work: @escaping @Sendable (Payload) async throws(ActorError) -> Payload
+    ) {
+        let body: Payload
+        do throws(ActorError) { body = try exchange.payload(field: "body") ?? .null } catch {
+            return answer(HTTPAnswer(error))
+        }
+        let (pass, from) = (exchange.pass, address)
+        fetch { [gateway] (_) throws(ActorError) in
+            try await gateway.administer(
+                command, showing: pass, from: from, isChange: isChange, needs: scope
+            ) { () throws(ActorError) in try await work(body) }
+        }
+    }
+
+    var address: String { context?.remoteAddress?.ipAddress ?? "" }
+}

@@ -1,0 +1,400 @@
+import ApusIdentifiers
+import ClientProtocol
+
+/// What a request line asks for.
+package enum HTTPRoute: Hashable {
+    package enum Verb: Hashable {
+        case getOrCreate, describe, destroy, history, previousHistory, savedRun, firings, awaitRun
+        case action(String)
+        case queue(String)
+        /// One of `Steering.names`.
+        case steer(String)
+        case database(DatabaseRequest.Command)
+    }
+
+    case health
+    case status
+    /// Measurements for Prometheus.
+    case metrics
+    /// - Parameter statuses: only actors whose runs are at one of them; empty: all.
+    case list(kind: String?, after: ActorAddress?, limit: Int, _ filter: ActorFilter = ActorFilter())
+    /// One of `Steering.names`, for the actors of one page of a list.
+    case steerMany(String, kind: String?, after: ActorAddress?, limit: Int, ActorFilter)
+    case actor(ActorAddress, Verb)
+    /// A path that ends with `/database`, which is a part of the key if there is such an actor.
+    case databaseUnlessActor(ActorAddress, ActorAddress)
+    /// A path that ends with `/events/{name}`, which is a part of the key if the kind has no such event.
+    /// - Parameter after: the position of the last event that the client has.
+    case events(ActorAddress, String, after: String?, unlessActor: ActorAddress?)
+    case cluster(ClusterOperation)
+    case access(AccessOperation)
+    case backup(BackupOperation)
+    /// What operators have done lately.
+    case audit(limit: Int)
+    /// A page of the inspector, by its path.
+    case page(String)
+    /// What the node says of its program, by its path.
+    case document(String)
+    /// The WebSocket path, asked without a (valid) upgrade.
+    case connect
+
+    /// A request line that names nothing.
+    package struct Refusal: Error, Hashable {
+        var error: ActorError
+        /// For 405: the methods that the path has.
+        var allow: [String] = []
+    }
+
+    /// The limit of `limit` in a listing.
+    static let listMax = 1000
+
+    /// - Parameter method: as in the request line.
+    package init(method: String, uri: String) throws(Refusal) {
+        let parts = uri.utf8.split(
+            separator: UInt8(ascii: "?"), maxSplits: 1, omittingEmptySubsequences: false
+        ).map(Substring.init)
+        let path = parts[0]
+        guard path.first == "/" else { throw Refusal(error: .badRequest("the path must begin with /")) }
+        let segments = Self.segments(of: path, method)
+        // Substrings are compared by characters, strings by bytes.
+        switch (String(segments[0]), segments.count) {
+        case ("healthz", 1): self = try Self.readOnly(.health, method)
+        case ("status", 1): self = try Self.readOnly(.status, method)
+        case ("metrics", 1): self = try Self.readOnly(.metrics, method)
+        case ("connect", 1): self = try Self.readOnly(.connect, method)
+        case ("api", 2): self = try Self.readOnly(.document("/" + segments.joined(separator: "/")), method)
+        case ("actors", 1) where method == "POST" && parts.count > 1:
+            self = try Self.steeringOfMany(query: parts[1])
+        case ("actors", 1):
+            self = try Self.readOnly(Self.listing(query: parts.count > 1 ? parts[1] : ""), method)
+        case ("actors", 5...) where Self.asksForEvents(segments, method):
+            self = try Self.events(segments[1], segments[2...], query: parts.count > 1 ? parts[1] : "")
+        case ("actors", 3...):
+            self = try Self.actor(segments[1], segments[2...], method)
+            if case .actor(let address, .history) = self, parts.count > 1 {
+                let query = parts[1].split(separator: "&")
+                if query.contains("run=previous") { self = .actor(address, .previousHistory) }
+                if query.contains("of=schedules") { self = .actor(address, .firings) }
+                if query.contains("form=stored") { self = .actor(address, .savedRun) }
+            }
+        case ("access", 1...2): self = .access(try Self.access(segments.dropFirst(), method))
+        case ("backup", 2...3): self = .backup(try Self.backup(segments.dropFirst(), method))
+        case ("audit", 1):
+            let limit =
+                parts.count > 1 ? parts[1].split(separator: "&").first { $0.hasPrefix("limit=") } : nil
+            guard let number = limit.map({ Int($0.dropFirst(6)) }) ?? 100, 1...Self.listMax ~= number else {
+                throw Refusal(
+                    error: .validation("limit must be between 1 and \(Self.listMax)", field: "limit"))
+            }
+            self = try Self.readOnly(.audit(limit: number), method)
+        case ("cluster", 2) where segments[1] == "map":
+            let query = parts.count > 1 ? parts[1] : ""
+            self = try Self.readOnly(.cluster(try Self.map(query: query)), method)
+        case ("cluster", 1...3): self = .cluster(try Self.cluster(segments.dropFirst(), method))
+        default:
+            guard InspectorPage.all[String(path)] != nil else { throw Self.nothing }
+            self = try Self.readOnly(.page(String(path)), method)
+        }
+    }
+
+    /// The parts of a path. A slash at its end says nothing, except in a key, whose parts may be empty.
+    private static func segments(of path: Substring, _ method: String) -> [Substring] {
+        var segments = path.utf8.dropFirst().split(
+            separator: UInt8(ascii: "/"), omittingEmptySubsequences: false
+        ).map(Substring.init)
+        guard segments.count > 1, segments.last?.isEmpty == true else { return segments }
+        let isOfKey = segments[0] == "actors" && segments.count > 2
+        let hasName =
+            method == "POST" && segments.count >= 6
+            && Suffix(rawValue: String(segments[segments.count - 3])) != nil
+        if !isOfKey || hasName { segments.removeLast() }
+        return segments
+    }
+
+    static let nothing = Refusal(
+        error: ActorError("not_found", "no route matches this path", group: "request"))
+
+    /// `after=`, a version of the map.
+    private static func map(query: Substring) throws(Refusal) -> ClusterOperation {
+        var after: UInt64?
+        for pair in query.split(separator: "&") where pair.hasPrefix("after=") {
+            guard let version = UInt64(pair.dropFirst(6)) else {
+                throw Refusal(error: .validation("after must be an integer", field: "after"))
+            }
+            after = version
+        }
+        return .map(after: after, waitMillis: 0)
+    }
+
+    /// What follows `/backup`.
+    private static func backup(
+        _ segments: ArraySlice<Substring>, _ method: String
+    ) throws(Refusal) -> BackupOperation {
+        if let step = segments.first.flatMap(BackupOperation.init(step:)), segments.count == 1 {
+            guard method == "POST" else { throw notAllowed(method, ["POST"]) }
+            return step
+        }
+        guard segments.count == 2, let partition = segments.first.flatMap({ UInt32($0) }),
+            let piece = segments.last.flatMap({ UInt32($0) })
+        else { throw nothing }
+        guard method == "GET" else { throw notAllowed(method, ["GET"]) }
+        return .read(PartitionID(rawValue: partition), piece: Int(piece))
+    }
+
+    /// What follows `/access`.
+    private static func access(
+        _ segments: ArraySlice<Substring>, _ method: String
+    ) throws(Refusal) -> AccessOperation {
+        if let segment = segments.first {
+            guard let name = percentDecoded(segment), !name.isEmpty else { throw nothing }
+            guard method == "DELETE" else { throw notAllowed(method, ["DELETE"]) }
+            return .revoke(name)
+        }
+        switch method {
+        case "GET", "HEAD": return .list
+        case "POST": return .create
+        default: throw notAllowed(method, ["GET", "HEAD", "POST"])
+        }
+    }
+
+    /// What follows `/cluster`.
+    private static func cluster(
+        _ segments: ArraySlice<Substring>, _ method: String
+    ) throws(Refusal) -> ClusterOperation {
+        let name = segments.first ?? ""
+        guard segments.isEmpty || !name.isEmpty else { throw nothing }
+        if segments.count == 2 {
+            guard name == "tokens", let id = segments.last, !id.isEmpty else { throw nothing }
+            guard method == "DELETE" else { throw notAllowed(method, ["DELETE"]) }
+            return .revokeToken(String(id))
+        }
+        let (read, change) = (ClusterOperation.reading(name), ClusterOperation.changing(name))
+        let operation: ClusterOperation? =
+            switch method {
+            case "GET", "HEAD": read
+            case "POST": change
+            default: nil
+            }
+        if let operation { return operation }
+        let allow = (read == nil ? [] : ["GET", "HEAD"]) + (change == nil ? [] : ["POST"])
+        throw allow.isEmpty ? nothing : notAllowed(method, allow)
+    }
+
+    private static func readOnly(_ route: HTTPRoute, _ method: String) throws(Refusal) -> HTTPRoute {
+        guard ["GET", "HEAD"].contains(method) else { throw notAllowed(method, ["GET", "HEAD"]) }
+        return route
+    }
+
+    private static func notAllowed(_ method: String, _ allow: [String]) -> Refusal {
+        Refusal(
+            error: ActorError(
+                "method_not_allowed", "this path does not support \(method.prefix(20))",
+                group: "request",
+                metadata: ["allow": allow.joined(separator: ", ")]),
+            allow: allow)
+    }
+
+    /// `/actors/{kind}/{key…}` with its suffixes. The suffix is looked for from the right and by its literal
+    /// letters: a key that ends like one is reached by escaping a letter of it (`%61ctions`).
+    private static func actor(
+        _ kindSegment: Substring, _ rest: ArraySlice<Substring>, _ method: String
+    ) throws(Refusal) -> HTTPRoute {
+        let count = rest.count
+        if count >= 3, let place = Suffix(rawValue: String(rest[rest.endIndex - 2])) {
+            guard method == "POST" else { throw notAllowed(method, ["POST"]) }
+            let address = try address(kindSegment, rest.dropLast(2))
+            guard let name = percentDecoded(rest[rest.endIndex - 1]), !name.isEmpty, name.utf8.count <= 256
+            else {
+                throw Refusal(error: .badRequest("the name at the end of the path is malformed"))
+            }
+            return .actor(address, place == .actions ? .action(name) : .queue(name))
+        }
+        if count >= 2, method == "POST", rest.last == "await" {
+            return .actor(try address(kindSegment, rest.dropLast()), .awaitRun)
+        }
+        if count >= 2, method == "POST", let name = rest.last.map(String.init), Steering.names.contains(name)
+        {
+            return .actor(try address(kindSegment, rest.dropLast()), .steer(name))
+        }
+        if count >= 3, method == "POST", rest[rest.endIndex - 2] == "database",
+            let command = rest.last.flatMap({ DatabaseRequest.Command(rawValue: String($0)) })
+        {
+            return .actor(try address(kindSegment, rest.dropLast(2)), .database(command))
+        }
+        if count >= 2, rest.last == "database", ["GET", "HEAD"].contains(method) {
+            return .databaseUnlessActor(
+                try address(kindSegment, rest.dropLast()), try address(kindSegment, rest))
+        }
+        if count >= 2, rest.last == "history" {
+            guard ["GET", "HEAD"].contains(method) else { throw notAllowed(method, ["GET", "HEAD"]) }
+            return .actor(try address(kindSegment, rest.dropLast()), .history)
+        }
+        let verb: Verb
+        switch method {
+        case "GET", "HEAD": verb = .describe
+        case "PUT": verb = .getOrCreate
+        case "DELETE": verb = .destroy
+        default: throw notAllowed(method, ["GET", "HEAD", "PUT", "DELETE"])
+        }
+        return .actor(try address(kindSegment, rest), verb)
+    }
+
+    private static func asksForEvents(_ segments: [Substring], _ method: String) -> Bool {
+        // The last part says what is asked for, if it can.
+        (method == "GET" || method == "HEAD") && segments[segments.endIndex - 2] == "events"
+            && !["history", "database", ""].contains(segments[segments.endIndex - 1])
+    }
+
+    private static func events(
+        _ kindSegment: Substring, _ rest: ArraySlice<Substring>, query: Substring
+    ) throws(Refusal) -> HTTPRoute {
+        guard let name = rest.last.flatMap(percentDecoded), 1...256 ~= name.utf8.count else {
+            throw Refusal(error: .badRequest("the name at the end of the path is malformed"))
+        }
+        let after = query.split(separator: "&").first { $0.hasPrefix("lastEventId=") }
+        return .events(
+            try address(kindSegment, rest.dropLast(2)), name,
+            after: after.flatMap { percentDecoded($0.dropFirst(12)) },
+            unlessActor: try? address(kindSegment, rest))
+    }
+
+    private enum Suffix: String { case actions, queues }
+
+    private static func address(
+        _ kindSegment: Substring, _ keySegments: ArraySlice<Substring>
+    ) throws(Refusal) -> ActorAddress {
+        guard let name = percentDecoded(kindSegment) else {
+            throw Refusal(error: .badRequest("the kind in the path is not percent-encoded UTF-8"))
+        }
+        var parts: [String] = []
+        for segment in keySegments {
+            guard let part = percentDecoded(segment) else {
+                throw Refusal(error: .badRequest("the key in the path is not percent-encoded UTF-8"))
+            }
+            parts.append(part)
+        }
+        do throws(AddressError) {
+            return ActorAddress(kind: try ActorKind(name), key: try ActorKey(parts))
+        } catch { throw Refusal(error: .badRequest(error.description)) }
+    }
+
+    /// `kind=`, `status=` and `fields=` (perhaps several times), `after=` (an address as it is in paths, its
+    /// `/` escaped once more), `older=`, `limit=`. `+` is itself.
+    private static func listing(query: Substring) throws(Refusal) -> HTTPRoute {
+        var kind: String?
+        var after: ActorAddress?
+        var limit = 100
+        var filter = ActorFilter()
+        for pair in query.split(separator: "&") {
+            let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            guard let value = percentDecoded(sides.count > 1 ? sides[1] : "") else {
+                throw Refusal(error: .badRequest("the query is not percent-encoded UTF-8"))
+            }
+            switch sides[0] {
+            case "kind": kind = value
+            case "status":
+                do throws(ActorError) { filter.statuses.insert(try ActorFilter.status(value)) } catch {
+                    throw Refusal(error: error)
+                }
+            case "fields":
+                do throws(ActorError) { filter.fields.formUnion(try ActorFilter.fields(value)) } catch {
+                    throw Refusal(error: error)
+                }
+            case "older":
+                guard let seconds = ActorFilter.seconds(ofAge: value) else {
+                    throw Refusal(
+                        error: .validation("expected a duration such as 90s, 15m, 1h or 2d", field: "older"))
+                }
+                filter.olderSeconds = seconds
+            case "after" where !value.isEmpty:
+                guard let address = ActorAddress(path: value) else {
+                    throw Refusal(error: .validation("expected an actor address: kind/key", field: "after"))
+                }
+                after = address
+            case "limit":
+                guard let number = Int(value), 1...listMax ~= number else {
+                    throw Refusal(
+                        error: .validation("limit must be between 1 and \(listMax)", field: "limit"))
+                }
+                limit = number
+            default: continue
+            }
+        }
+        return .list(kind: kind, after: after, limit: limit, filter)
+    }
+
+    /// `command=`, and what picks the actors of a listing.
+    private static func steeringOfMany(query: Substring) throws(Refusal) -> HTTPRoute {
+        let pairs = query.split(separator: "&")
+        guard let command = pairs.last(where: { $0.hasPrefix("command=") }).map({ String($0.dropFirst(8)) })
+        else { throw notAllowed("POST", ["GET", "HEAD"]) }
+        guard Steering.names.contains(command) else {
+            let known = Steering.names.joined(separator: ", ")
+            throw Refusal(error: .validation("unknown command; expected one of: \(known)", field: "command"))
+        }
+        // A misspelt filter must not let the command reach more actors.
+        let known = ["command", "kind", "status", "older", "after", "limit", "access_token"]
+        for name in pairs.map({ String($0.prefix { $0 != "=" }) }) where !known.contains(name) {
+            throw Refusal(error: .badRequest("unknown parameter \"\(name.prefix(40))\" for a bulk command"))
+        }
+        guard case .list(let kind, let after, let limit, let filter) = try listing(query: query),
+            kind != nil || !filter.statuses.isEmpty
+        else { throw Refusal(error: .badRequest("select the actors with kind= or status=")) }
+        return .steerMany(command, kind: kind, after: after, limit: limit, filter)
+    }
+
+    /// nil for a broken escape or bytes that are not UTF-8.
+    static func percentDecoded(_ segment: Substring) -> String? {
+        guard segment.utf8.contains(UInt8(ascii: "%")) else { return String(segment) }
+        var bytes: [UInt8] = []
+        var rest = segment.utf8.makeIterator()
+        while let byte = rest.next() {
+            guard byte == UInt8(ascii: "%") else {
+                bytes.append(byte)
+                continue
+            }
+            guard let high = rest.next().flatMap(hexValue), let low = rest.next().flatMap(hexValue) else {
+                return nil
+            }
+            bytes.append(high << 4 | low)
+        }
+        return String(validating: bytes, as: UTF8.self)
+    }
+
+    private static func hexValue(_ byte: UInt8) -> UInt8? {
+        switch byte {
+        case 0x30...0x39: byte - 0x30
+        case 0x41...0x46: byte - 0x41 + 10
+        case 0x61...0x66: byte - 0x61 + 10
+        default: nil
+        }
+    }
+}
+
+extension ClusterOperation {
+    fileprivate static func reading(_ name: Substring) -> ClusterOperation? {
+        switch name {
+        case "": .describe
+        case "nodes": .nodes
+        case "partitions": .partitions
+        case "tokens": .tokens
+        default: nil
+        }
+    }
+
+    fileprivate static func changing(_ name: Substring) -> ClusterOperation? {
+        switch name {
+        case "init": .initialize
+        case "join": .join
+        case "tokens": .createToken
+        case "admit": .admit
+        case "down": .down
+        case "promote": .promote
+        case "move": .move
+        case "drain": .drain
+        case "leave": .leave
+        case "upgrade": .upgrade
+        default: nil
+        }
+    }
+}

@@ -1,0 +1,99 @@
+import AccessCore
+import ApusIdentifiers
+import ByteCoding
+import Testing
+import TimeAndChance
+
+@Suite("What a token lets its holder do")
+struct AccessTests {
+    static let now = Timestamp(rawValue: 1_800_000_000_000_000)
+
+    private func grant(_ byte: UInt8, name: String = "", _ scopes: AccessScopes = .call) -> AccessGrant {
+        AccessGrant(
+            digest: [UInt8](repeating: byte, count: 32), name: name, scopes: scopes, createdAt: Self.now)
+    }
+
+    @Test(
+        arguments: [
+            ("org-1/*", ["org-1", "o-1"], true), ("org-1/*", ["org-1", "o-1", "x"], true),
+            ("org-1/*", ["org-1"], false), ("org-1/*", ["org-10", "o-1"], false),
+            ("org-1", ["org-1"], true), ("org-1", ["org-1", "x"], false),
+            ("*", ["a"], true), ("*", ["a", "b"], true), ("*/b", ["a", "b"], true),
+            ("*/b", ["a", "c"], false),
+            ("org-1:*", ["org-1:o-7"], true), ("org-1:*", ["org-12:o-7"], false),
+            ("org-1:*", ["org-1:o", "x"], false), ("a*b*c", ["aXbYbc"], true), ("a*b*c", ["aXc"], false),
+            ("a*a", ["a"], false), ("a%2Fb/*", ["a/b", "c"], true), ("%2A", ["*"], true),
+            ("%2A", ["x"], false),
+            // What looks alike is another key.
+            ("caf\u{E9}", ["caf\u{E9}"], true), ("caf\u{E9}", ["cafe\u{301}"], false),
+        ] as [(String, [String], Bool)])
+    func patternsOfKeys(pattern: String, key: [String], matches: Bool) throws {
+        #expect(try #require(KeyPattern(pattern)).matches(try ActorKey(key)) == matches)
+    }
+
+    @Test(arguments: ["", "a/b/c/d/e/f/g/h/i", "%", "%zz", String(repeating: "x", count: 600)])
+    func thisIsNoPattern(text: String) { #expect(KeyPattern(text) == nil) }
+
+    @Test func aTokenIsGoodForWhatItSays() throws {
+        var limited = grant(1, name: "shop")
+        limited.kinds = ["order"]
+        limited.keys = [try #require(KeyPattern("org-1/*"))]
+        let caller = Caller(limited)
+        let mine = ActorAddress(kind: try ActorKind("order"), key: try ActorKey(["org-1", "o"]))
+        let theirs = ActorAddress(kind: try ActorKind("order"), key: try ActorKey(["org-2", "o"]))
+        let other = ActorAddress(kind: try ActorKind("cart"), key: mine.key)
+        #expect(caller.may(.call, at: mine))
+        for (scope, actor) in [(AccessScopes.read, mine), (.operate, mine), (.call, theirs), (.call, other)] {
+            #expect(!caller.may(scope, at: actor))
+        }
+        #expect(!caller.may(.call, at: nil, kind: "order"), "a list has keys that it is not good for")
+        #expect(Caller(grant(2, .operate)).may([.read, .call], at: theirs))
+        #expect(!Caller(grant(2, .operate)).may(.cluster, at: nil))
+        #expect(!Caller(grant(2, .cluster)).may(.read, at: mine))
+    }
+
+    @Test func aBookFindsWhatItHasAndReadsBack() throws {
+        var book = AccessBook()
+        for byte in [7, 3, 200, 90, 3] as [UInt8] { book.add(grant(byte, name: "n\(byte)")) }
+        #expect(book.grants.map(\.name) == ["n3", "n7", "n90", "n200"])
+        #expect(book[[UInt8](repeating: 90, count: 32)]?.name == "n90")
+        #expect(book[[UInt8](repeating: 91, count: 32)] == nil)
+        #expect(book.found(by: "n7") == book.found(by: "070707070707"))
+        #expect(try AccessBook.decode(book.encoded()) == book)
+        let isGone = book.remove([UInt8](repeating: 7, count: 32))
+        #expect(isGone)
+        #expect(book.found(by: "n7").isEmpty)
+        var late = grant(1)
+        late.expiresAt = Self.now + .seconds(1)
+        book.add(late)
+        #expect(book.expired(at: Self.now).isEmpty)
+        #expect(book.expired(at: Self.now + .seconds(1)) == [late])
+    }
+
+    @Test("Golden bytes, which stay readable")
+    func format() throws {
+        var grant = grant(7, name: "shop", [.read, .call])
+        (grant.kinds, grant.keys) = (["order"], [try #require(KeyPattern("o-*"))])
+        (grant.createdAt, grant.expiresAt) = (Timestamp(rawValue: 5), Timestamp(rawValue: 6))
+        grant.rate = 50
+        var writer = ByteWriter()
+        grant.encode(into: &writer)
+        let digest = [UInt8](repeating: 7, count: 32)
+        #expect(
+            writer.bytes == [32] + digest + [4] + Array("shop".utf8) + [3, 1, 5] + Array("order".utf8)
+                + [1, 3] + Array("o-*".utf8) + [5, 1, 6, 1, 50])
+        var reader = ByteReader(writer.bytes)
+        #expect(try AccessGrant(from: &reader) == grant && reader.isAtEnd)
+    }
+
+    @Test func aBookHasALimit() {
+        var book = AccessBook()
+        for number in 0..<AccessBook.grantsMax + 1 {
+            var digest = [UInt8](repeating: 0, count: 32)
+            (digest[0], digest[1]) = (UInt8(number >> 8), UInt8(number & 255))
+            let isAdded = book.add(
+                AccessGrant(digest: digest, name: "", scopes: .call, createdAt: Self.now))
+            #expect(isAdded == (number < AccessBook.grantsMax))
+        }
+    }
+}

@@ -1,0 +1,331 @@
+import AccessCore
+import ApusIdentifiers
+import ClientGateway
+import ClientProtocol
+import FakeActors
+import Foundation
+import Logging
+import Synchronization
+import Testing
+
+private final class Cluster: ClusterAdministration {
+    func perform(
+        _ operation: ClusterOperation, _ body: Payload
+    ) async throws(ActorError) -> Payload { Payload(#"{"member":false,"node":1}"#) }
+}
+
+private final class Register: AccessRegister {
+    private let known = Mutex(AccessBook())
+    var book: AccessBook? { known.withLock { $0 } }
+    func add(_ grant: AccessGrant) async throws(ActorError) { known.withLock { _ = $0.add(grant) } }
+    func revoke(_ digests: [[UInt8]]) async throws(ActorError) {
+        known.withLock { for digest in digests { $0.remove(digest) } }
+    }
+}
+
+@Suite("Nobody gets in where he does not belong", .timeLimit(.minutes(2)))
+struct AccessMatrixTests {
+    static let operatorToken = "the-token-of-the-operator"
+
+    private static func with(
+        isClosed: Bool = true, rate: Int? = nil,
+        _ body: (RunningGateway, (_ json: String) async throws -> String) async throws -> Void
+    ) async throws {
+        var configuration = GatewayConfiguration()
+        configuration.access.callerRate = rate
+        if isClosed { try configuration.access.require(operatorToken: operatorToken) }
+        let folder = FileManager.default.temporaryDirectory.appendingPathComponent("apus-\(UUID())").path
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        var logger = Logger(label: "test")
+        logger.logLevel = .critical
+        configuration.audit = AuditTrail(path: folder + "/audit.jsonl", logger: logger)
+        let service = FakeActorService()
+        let gateway = try await ClientGateway.start(
+            service: service, cluster: Cluster(), access: Register(), host: "127.0.0.1", port: 0,
+            configuration: configuration, logger: logger)
+        let running = RunningGateway(service: service, gateway: gateway)
+        do {
+            try await body(running) { json in
+                let http = try await running.connect()
+                let answer = try await http.ask("POST", "/access", json, headers: [bearer(operatorToken)])
+                #expect(answer.status == 200, "\(answer.body)")
+                return String(answer.body.split(separator: "\"token\":\"")[1].prefix { $0 != "\"" })
+            }
+            await gateway.stop(within: .milliseconds(200))
+        } catch {
+            await gateway.stop(within: .milliseconds(200))
+            throw error
+        }
+    }
+
+    private static func bearer(_ token: String) -> String { "Authorization: Bearer \(token)" }
+
+    /// What is asked, and which scopes open it; none: everybody may.
+    static let routes: [(method: String, path: String, body: String?, scopes: Set<String>)] = [
+        ("GET", "/healthz", nil, []), ("GET", "/", nil, []), ("POST", "/cluster/admit", "{}", []),
+        ("GET", "/status", nil, ["read", "call", "operate", "cluster"]),
+        ("GET", "/cluster/map", nil, ["read", "call", "operate", "cluster"]),
+        ("GET", "/metrics", nil, ["read", "operate"]), ("GET", "/actors", nil, ["read", "operate"]),
+        ("GET", "/actors/counter/a", nil, ["read", "operate"]),
+        ("GET", "/actors/counter/a/history", nil, ["read", "operate"]),
+        ("GET", "/actors/counter/a/database", nil, ["read", "operate"]),
+        ("GET", "/actors/counter/a/events/@changes", nil, ["read", "operate"]),
+        ("GET", "/actors/counter/a/events/changed", nil, ["call", "operate"]),
+        ("PUT", "/actors/counter/a", nil, ["call", "operate"]),
+        ("POST", "/actors/counter/a/actions/count", "null", ["call", "operate"]),
+        ("POST", "/actors/counter/a/queues/requests", #"{"body":1}"#, ["call", "operate"]),
+        ("POST", "/actors/counter/a/database/query", #"{"sql":"SELECT 1"}"#, ["read", "operate"]),
+        ("POST", "/actors/counter/a/database/query", #"{"sql":"DROP","write":true}"#, ["operate"]),
+        ("POST", "/actors/counter/a/pause", "{}", ["operate"]),
+        ("POST", "/actors?command=pause&kind=counter", "{}", ["operate"]),
+        ("POST", "/actors/counter/a/actions/apus:pause", "{}", ["operate"]),
+        ("POST", "/actors/counter/a/actions/apus:database:replace", "{}", ["operate"]),
+        ("DELETE", "/actors/counter/a", nil, ["operate"]), ("GET", "/audit", nil, ["operate"]),
+        ("GET", "/cluster", nil, []), ("GET", "/cluster/nodes", nil, ["cluster"]),
+        ("POST", "/cluster/down", "{}", ["cluster"]), ("POST", "/cluster/tokens", "{}", ["cluster"]),
+        ("GET", "/access", nil, ["cluster"]), ("POST", "/access", "{}", ["cluster"]),
+        ("DELETE", "/access/nobody", nil, ["cluster"]),
+    ]
+
+    @Test("Each route opens to its scopes, whether the token comes in a header or in the query")
+    func http() async throws {
+        try await Self.with { running, make in
+            for scope in [nil, "read", "call", "operate", "cluster"] as [String?] {
+                var token = ""
+                if let scope { token = try await make(#"{"may":"\#(scope)"}"#) }
+                for route in Self.routes {
+                    let isOpen = route.scopes.isEmpty || scope.map(route.scopes.contains) ?? false
+                    let joint = route.path.contains("?") ? "&" : "?"
+                    for (path, headers) in [
+                        (route.path, scope == nil ? [] : [Self.bearer(token)]),
+                        (route.path + "\(joint)access_token=\(token)", []),
+                    ] {
+                        let http = try await running.connect()
+                        let answer = try await http.ask(route.method, path, route.body, headers: headers)
+                        let isRefused = [401, 403].contains(answer.status)
+                        #expect(
+                            isRefused != isOpen,
+                            "\(route.method) \(path) for \(scope ?? "-"): \(answer.status) \(answer.body)")
+                        if isRefused { #expect((answer.status == 401) == (scope == nil)) }
+                        try await http.close()
+                    }
+                }
+            }
+        }
+    }
+
+    @Test("A read token cannot hide a write behind a duplicate member")
+    func duplicateMember() async throws {
+        try await Self.with { running, make in
+            let token = try await make(#"{"may":["read"]}"#)
+            let http = try await running.connect()
+            let answer = try await http.ask(
+                "POST", "/actors/counter/a/database/query", #"{"sql":"DROP","write":false,"write":true}"#,
+                headers: [Self.bearer(token)])
+            #expect(answer.status == 400, "\(answer.body)")
+            try await http.close()
+        }
+    }
+
+    @Test("A WebSocket opens the same, with the token in hello")
+    func webSocket() async throws {
+        try await Self.with { running, make in
+            let address = ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(["a"]))
+            func request(_ id: UInt64, _ operation: RequestFrame.Operation) -> ClientFrame {
+                .request(id: id, RequestFrame(target: address, operation: operation))
+            }
+            let asked: [(ClientFrame, Set<String>)] = [
+                (request(1, .get), ["read", "operate"]), (request(2, .history), ["read", "operate"]),
+                (request(3, .call(action: "count", input: .null)), ["call", "operate"]),
+                (request(4, .call(action: "apus:pause", input: Payload("{}"))), ["operate"]),
+                (request(5, .destroy), ["operate"]),
+                (request(6, .create(input: nil, ifAbsent: true)), ["call", "operate"]),
+                (.subscribe(id: 7, address, event: "changed"), ["call", "operate"]),
+                (.subscribe(id: 8, address, event: ClientWire.changes), ["read", "operate"]),
+                (.map(id: 9, after: nil, waitMillis: 0), ["read", "call", "operate", "cluster"]),
+            ]
+            for scope in [nil, "read", "call", "operate", "cluster"] as [String?] {
+                var token: String?
+                if let scope { token = try await make(#"{"may":["\#(scope)"]}"#) }
+                let socket = try await RawWebSocket(running, greets: false)
+                try await socket.send(
+                    .hello(version: 2, session: SessionID(high: 1, low: 2), token: token))
+                _ = try await socket.takeText()
+                for (frame, scopes) in asked {
+                    try await socket.send(frame)
+                    let text = try await socket.takeText()
+                    let isOpen = scope.map(scopes.contains) ?? false
+                    #expect(
+                        text.contains(#""group":"access""#) != isOpen,
+                        "\(scope ?? "nobody"): \(frame): \(text)")
+                }
+                try await socket.connection.close()
+            }
+        }
+    }
+
+    @Test func aTokenIsGoodForItsActorsUntilItIsRevoked() async throws {
+        try await Self.with { running, make in
+            let token = try await make(
+                #"{"may":["call","read"],"name":"shop","kinds":["counter"],"keys":["org-1/*"]}"#)
+            let http = try await running.connect()
+            func status(_ method: String, _ path: String, _ token: String = token) async throws -> Int {
+                try await http.ask(method, path, headers: [Self.bearer(token)]).status
+            }
+            #expect(try await status("PUT", "/actors/counter/org-1/a") == 201)
+            #expect(try await status("GET", "/actors/counter/org-1/a") == 200)
+            #expect(try await status("PUT", "/actors/counter/org-2/a") == 403)
+            #expect(try await status("GET", "/actors/other/org-1/a") == 403)
+            #expect(try await status("GET", "/actors?kind=counter") == 403, "a list has other keys, too")
+            #expect(try await status("POST", "/actors?command=cancel&kind=counter") == 403)
+            #expect(try await status("DELETE", "/access/shop", Self.operatorToken) == 200)
+            #expect(try await status("GET", "/actors/counter/org-1/a") == 401)
+            #expect(try await status("GET", "/audit", Self.operatorToken) == 200)
+            let audit = try await http.ask("GET", "/audit", headers: [Self.bearer(Self.operatorToken)]).body
+            #expect(audit.contains(#""command":"tokens revoke shop","result":"done""#), "\(audit)")
+            #expect(audit.contains(#""command":"cancel""#), "\(audit)")
+            #expect(!audit.contains(token))
+        }
+    }
+
+    @Test func aRenewedTokenIsTheSameCallerAndAnotherTokenIsNot() async throws {
+        try await Self.with { running, make in
+            let http = try await running.connect()
+            func caller(_ grant: String) async throws -> String? {
+                let headers = [Self.bearer(try await make(grant)), "Idempotency-Key: k"]
+                _ = try await http.ask("PUT", "/actors/counter/a", headers: headers)
+                return running.service.requests.last?.caller
+            }
+            let (shop, unnamed) = (#"{"may":"call","name":"shop"}"#, #"{"may":"call","keys":["a"]}"#)
+            let first = [try await caller(shop), try await caller(unnamed)]
+            _ = try await http.ask("DELETE", "/access/shop", headers: [Self.bearer(Self.operatorToken)])
+            #expect([try await caller(shop), try await caller(unnamed)] == first)
+            let others = [
+                try await caller(#"{"may":"call","name":"bank"}"#), try await caller(#"{"may":"call"}"#),
+            ]
+            #expect(Set((first + others).compactMap { $0 }).count == 4)
+        }
+    }
+
+    @Test("Probes need no token to ask whether a node is a member, and hear no more")
+    func probes() async throws {
+        try await Self.with { running, make in
+            let (http, token) = (try await running.connect(), try await make(#"{"may":"cluster"}"#))
+            #expect(try await http.ask("GET", "/cluster").body == #"{"member":false}"#)
+            let whole = try await http.ask("GET", "/cluster", headers: [Self.bearer(token)]).body
+            #expect(whole == #"{"member":false,"node":1}"#)
+        }
+    }
+
+    @Test("Whoever may make actors and not look at them is not shown their state")
+    func creationTellsNothing() async throws {
+        try await Self.with { running, make in
+            let token = try await make(#"{"may":"call"}"#)
+            let http = try await running.connect()
+            let made = try await http.ask("PUT", "/actors/counter/a", headers: [Self.bearer(token)])
+            #expect(made.status == 201 && made.body == "{}")
+        }
+    }
+
+    @Test("A limited token still finds out where actors live")
+    func mapForLimitedTokens() async throws {
+        try await Self.with { running, make in
+            let token = try await make(#"{"may":"call","kinds":"counter","keys":"org-1/*"}"#)
+            let http = try await running.connect()
+            #expect(try await http.ask("GET", "/cluster/map", headers: [Self.bearer(token)]).status == 200)
+        }
+    }
+
+    @Test("A connection whose token ends is closed, so that the client comes again with another one")
+    func expiry() async throws {
+        try await Self.with { running, make in
+            let token = try await make(#"{"may":"call","name":"short"}"#)
+            let address = ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(["a"]))
+            let call = ClientFrame.request(
+                id: 1, RequestFrame(target: address, operation: .call(action: "count", input: .null)))
+            let socket = try await RawWebSocket(running, greets: false)
+            try await socket.send(.hello(version: 2, session: SessionID(high: 1, low: 2), token: token), call)
+            _ = try await socket.takeText()
+            #expect(try await socket.takeText().contains("output"))
+            let http = try await running.connect()
+            _ = try await http.ask("DELETE", "/access/short", headers: [Self.bearer(Self.operatorToken)])
+            try await socket.send(call)
+            #expect(try await socket.takeClose().code == 1008)
+            // One that never was good is told so, or the client would come again for ever.
+            let other = try await RawWebSocket(running, greets: false)
+            try await other.send(.hello(version: 2, session: SessionID(high: 1, low: 3), token: token), call)
+            _ = try await other.takeText()
+            #expect(try await other.takeText().contains("unauthenticated"))
+        }
+    }
+
+    @Test func aWeakTokenProtectsNothing() {
+        for token in ["", "short", "with two words in it"] {
+            var policy = AccessPolicy()
+            #expect(throws: WeakToken.self) { try policy.require(operatorToken: token) }
+        }
+    }
+
+    @Test("Whoever asks too often is told when to come again; others are served")
+    func limits() async throws {
+        try await Self.with { running, make in
+            let slow = try await make(#"{"may":"call","requestsPerSecond":3}"#)
+            let other = try await make(#"{"may":"call"}"#)
+            let http = try await running.connect()
+            let path = "/actors/counter/a/actions/count"
+            var answers: [RawAnswer] = []
+            for _ in 0..<30 {
+                answers.append(try await http.ask("POST", path, "null", headers: [Self.bearer(slow)]))
+            }
+            #expect(answers[..<3].allSatisfy { $0.status == 200 })
+            let refused = try #require(answers.first { $0.status == 429 })
+            #expect(refused.headers["retry-after"] == "1" && refused.body.contains(#""code":"limited""#))
+            #expect(try await http.ask("POST", path, "null", headers: [Self.bearer(other)]).status == 200)
+        }
+    }
+
+    @Test("Made-up tokens do not make somebody else of a caller")
+    func limitsWithoutTokens() async throws {
+        try await Self.with(isClosed: false, rate: 2) { running, _ in
+            let http = try await running.connect()
+            var refused = 0
+            for number in 0..<20 {
+                let headers = [Self.bearer("made-up-\(number)")]
+                let answer = try await http.ask(
+                    "POST", "/actors/counter/a/actions/count", "1", headers: headers)
+                refused += answer.status == 429 ? 1 : 0
+            }
+            #expect(refused > 10)
+        }
+    }
+
+    @Test("Without tokens the node's own machine may do everything")
+    func open() async throws {
+        try await Self.with(isClosed: false) { running, _ in
+            let http = try await running.connect()
+            for (method, path) in [
+                ("PUT", "/actors/counter/a"), ("GET", "/cluster"), ("DELETE", "/actors/counter/a"),
+                ("GET", "/audit"),
+            ] {
+                #expect(try await http.ask(method, path).status < 300, "\(method) \(path)")
+            }
+            let refused = try await http.ask("POST", "/access", #"{"may":"call"}"#)
+            #expect(refused.status == 409 && refused.body.contains("--operator-token-file"))
+        }
+    }
+
+    @Test(arguments: [
+        ("{}", "may"), (#"{"may":"all"}"#, "one of: read, call, operate, cluster"),
+        (#"{"may":"call","keys":"%"}"#, "key pattern"), (#"{"may":"call","expiresInSeconds":0}"#, "expires"),
+        (#"{"may":"call","kind":"order"}"#, "kind"), (#"{"may":4}"#, "may"), ("[", "body"),
+    ])
+    func aWrongWishIsExplained(body: String, hint: String) async throws {
+        try await Self.with { running, _ in
+            let http = try await running.connect()
+            let answer = try await http.ask(
+                "POST", "/access", body, headers: [Self.bearer(Self.operatorToken)])
+            #expect(answer.status == 400 && answer.body.contains(hint), "\(answer.body)")
+        }
+    }
+}

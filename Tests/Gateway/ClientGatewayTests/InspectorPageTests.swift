@@ -1,0 +1,45 @@
+import ClientGateway
+import Foundation
+import Testing
+
+@Suite("The pages of the inspector")
+struct InspectorPageTests {
+    /// A page that is not in `pages.c` would be missing in every program.
+    @Test("Every file of the inspector is served, as it is")
+    func files() throws {
+        let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+            .deletingLastPathComponent().deletingLastPathComponent()
+            .appending(path: "inspector/pages")
+        var paths = ["index.html": "/"]
+        for folder in ["inspector", "inspector/apus"] {
+            let place = root.appending(path: folder).resolvingSymlinksInPath()
+            for name in try FileManager.default.contentsOfDirectory(atPath: place.path)
+            where name.contains(".") && name != "react.js" {
+                paths["\(folder)/\(name)"] = "/\(folder)/\(name)"
+            }
+        }
+        #expect(Set(paths.values) == Set(InspectorPage.all.keys))
+        for (file, path) in paths {
+            let bytes = try Data(contentsOf: root.appending(path: file).resolvingSymlinksInPath())
+            #expect(InspectorPage.all[path]?.bytes == Array(bytes), "\(file)")
+        }
+    }
+    @Test("A browser gets the pages as what they are, and none if the node serves none")
+    func served() async throws {
+        try await RunningGateway.with { running in
+            let http = try await running.connect()
+            let page = try await http.ask("GET", "/")
+            #expect(page.status == 200 && page.headers["content-type"] == "text/html; charset=utf-8")
+            #expect(page.headers["content-security-policy"]?.hasPrefix("default-src 'self';") == true)
+            let script = try await http.ask("GET", "/inspector/main.js?1")
+            #expect(script.headers["content-type"] == "text/javascript; charset=utf-8")
+            #expect(try await http.ask("POST", "/").status == 405)
+        }
+        var configuration = GatewayConfiguration()
+        configuration.servesInspector = false
+        try await RunningGateway.with(configuration) { running in
+            let http = try await running.connect()
+            #expect(try await http.ask("GET", "/").status == 404)
+        }
+    }
+}

@@ -1,0 +1,51 @@
+import ApusIdentifiers
+import ClientProtocol
+import SessionCore
+import Testing
+
+@Suite("Waiting requests of a connection") struct WaitingRequestTests {
+    private var session: ClientSession
+    private let target: ActorAddress
+    private static let wait = RequestFrame.Operation.request(queue: "q", body: .null, timeoutMillis: nil)
+
+    init() throws {
+        var limits = SessionLimits()
+        (limits.inFlightMax, limits.waitingMax, limits.waitingBytesMax) = (4, 6, 1_000)
+        session = ClientSession(limits: limits, node: "n")
+        _ = session.received(.hello(version: 1, session: SessionID(high: 1, low: 1)))
+        target = try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"]))
+    }
+
+    /// - Returns: the error code, if the request was rejected.
+    private mutating func send(_ id: UInt64, _ operation: RequestFrame.Operation, bytes: Int = 1) -> String? {
+        let frame = ClientFrame.request(id: id, RequestFrame(target: target, operation: operation))
+        if case .send(.error(_, let error)) = session.received(frame, bytes: bytes) { return error.code }
+        session.submitted(id: id, token: RequestToken(rawValue: id))
+        return nil
+    }
+
+    @Test("They do not pause reading, and one above the limit is rejected until another is cancelled")
+    mutating func limit() {
+        let codes = (1...7).map { send($0, Self.wait) }
+        #expect(codes == Array(repeating: nil, count: 6) + ["too_many_waiting"])
+        let (mayRead, call) = (session.mayRead(), send(8, .get))
+        #expect(mayRead && call == nil)
+        _ = session.received(.cancel(id: 1))
+        let (large, small) = (send(9, Self.wait, bytes: 996), send(10, Self.wait, bytes: 995))
+        #expect(large == "too_many_waiting" && small == nil)
+        let abandoned = session.end().requests.map(\.rawValue).sorted()
+        #expect(abandoned == [2, 3, 4, 5, 6, 8, 10])
+    }
+
+    @Test("Slow calls stop pausing the connection after the pause limit, while there is room for them")
+    mutating func slowCalls() {
+        var reads: [Bool] = []
+        for round in 0..<3 as Range<UInt64> {
+            for id in 0..<4 as Range<UInt64> { _ = send(round * 4 + id, .call(action: "slow", input: .null)) }
+            reads.append(session.mayRead())
+            session.pauseExpired()
+            reads.append(session.mayRead())
+        }
+        #expect(reads == [false, true, false, true, false, false])
+    }
+}

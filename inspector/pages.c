@@ -1,0 +1,255 @@
+#include "CApusInspector.h"
+
+// C has had #embed since C23; the compiler knows it in older ones as well.
+#pragma clang diagnostic ignored "-Wc23-extensions"
+
+#define HTML "text/html; charset=utf-8"
+#define SCRIPT "text/javascript; charset=utf-8"
+#define STYLE "text/css; charset=utf-8"
+#define PICTURE "image/svg+xml"
+#define PAGE(path, type, bytes) {path, type, bytes, sizeof(bytes)}
+
+static const unsigned char index_html[] = {
+#embed "pages/index.html"
+};
+static const unsigned char actor_database_js[] = {
+#embed "pages/inspector/actor-database.js"
+};
+static const unsigned char actor_events_js[] = {
+#embed "pages/inspector/actor-events.js"
+};
+static const unsigned char actor_facts_js[] = {
+#embed "pages/inspector/actor-facts.js"
+};
+static const unsigned char actor_page_js[] = {
+#embed "pages/inspector/actor-page.js"
+};
+static const unsigned char apus_actor_js[] = {
+#embed "pages/inspector/apus/actor.js"
+};
+static const unsigned char apus_address_js[] = {
+#embed "pages/inspector/apus/address.js"
+};
+static const unsigned char apus_atlas_js[] = {
+#embed "pages/inspector/apus/atlas.js"
+};
+static const unsigned char apus_changes_js[] = {
+#embed "pages/inspector/apus/changes.js"
+};
+static const unsigned char apus_client_js[] = {
+#embed "pages/inspector/apus/client.js"
+};
+static const unsigned char apus_clock_js[] = {
+#embed "pages/inspector/apus/clock.js"
+};
+static const unsigned char apus_connections_js[] = {
+#embed "pages/inspector/apus/connections.js"
+};
+static const unsigned char apus_dispatcher_js[] = {
+#embed "pages/inspector/apus/dispatcher.js"
+};
+static const unsigned char apus_errors_js[] = {
+#embed "pages/inspector/apus/errors.js"
+};
+static const unsigned char apus_exchange_js[] = {
+#embed "pages/inspector/apus/exchange.js"
+};
+static const unsigned char apus_index_js[] = {
+#embed "pages/inspector/apus/index.js"
+};
+static const unsigned char apus_json_js[] = {
+#embed "pages/inspector/apus/json.js"
+};
+static const unsigned char apus_link_js[] = {
+#embed "pages/inspector/apus/link.js"
+};
+static const unsigned char apus_node_urls_js[] = {
+#embed "pages/inspector/apus/node-urls.js"
+};
+static const unsigned char apus_observation_js[] = {
+#embed "pages/inspector/apus/observation.js"
+};
+static const unsigned char apus_page_js[] = {
+#embed "pages/inspector/apus/page.js"
+};
+static const unsigned char apus_places_js[] = {
+#embed "pages/inspector/apus/places.js"
+};
+static const unsigned char apus_refusal_js[] = {
+#embed "pages/inspector/apus/refusal.js"
+};
+static const unsigned char apus_routes_js[] = {
+#embed "pages/inspector/apus/routes.js"
+};
+static const unsigned char apus_session_js[] = {
+#embed "pages/inspector/apus/session.js"
+};
+static const unsigned char apus_settings_js[] = {
+#embed "pages/inspector/apus/settings.js"
+};
+static const unsigned char apus_siphash_js[] = {
+#embed "pages/inspector/apus/siphash.js"
+};
+static const unsigned char bulk_js[] = {
+#embed "pages/inspector/bulk.js"
+};
+static const unsigned char census_js[] = {
+#embed "pages/inspector/census.js"
+};
+static const unsigned char cluster_changes_js[] = {
+#embed "pages/inspector/cluster-changes.js"
+};
+static const unsigned char cluster_node_js[] = {
+#embed "pages/inspector/cluster-node.js"
+};
+static const unsigned char cluster_page_js[] = {
+#embed "pages/inspector/cluster-page.js"
+};
+static const unsigned char command_dialog_js[] = {
+#embed "pages/inspector/command-dialog.js"
+};
+static const unsigned char command_fields_js[] = {
+#embed "pages/inspector/command-fields.js"
+};
+static const unsigned char commands_js[] = {
+#embed "pages/inspector/commands.js"
+};
+static const unsigned char dialog_js[] = {
+#embed "pages/inspector/dialog.js"
+};
+static const unsigned char dom_js[] = {
+#embed "pages/inspector/dom.js"
+};
+static const unsigned char folding_js[] = {
+#embed "pages/inspector/folding.js"
+};
+static const unsigned char graph_layout_js[] = {
+#embed "pages/inspector/graph-layout.js"
+};
+static const unsigned char graph_js[] = {
+#embed "pages/inspector/graph.js"
+};
+static const unsigned char home_page_js[] = {
+#embed "pages/inspector/home-page.js"
+};
+static const unsigned char icon_svg[] = {
+#embed "pages/inspector/icon.svg"
+};
+static const unsigned char json_view_js[] = {
+#embed "pages/inspector/json-view.js"
+};
+static const unsigned char main_js[] = {
+#embed "pages/inspector/main.js"
+};
+static const unsigned char menu_js[] = {
+#embed "pages/inspector/menu.js"
+};
+static const unsigned char node_js[] = {
+#embed "pages/inspector/node.js"
+};
+static const unsigned char operation_details_js[] = {
+#embed "pages/inspector/operation-details.js"
+};
+static const unsigned char parts_js[] = {
+#embed "pages/inspector/parts.js"
+};
+static const unsigned char route_js[] = {
+#embed "pages/inspector/route.js"
+};
+static const unsigned char schema_form_js[] = {
+#embed "pages/inspector/schema-form.js"
+};
+static const unsigned char sentence_js[] = {
+#embed "pages/inspector/sentence.js"
+};
+static const unsigned char statuses_js[] = {
+#embed "pages/inspector/statuses.js"
+};
+static const unsigned char style_css[] = {
+#embed "pages/inspector/style.css"
+};
+static const unsigned char timeline_js[] = {
+#embed "pages/inspector/timeline.js"
+};
+static const unsigned char timescale_js[] = {
+#embed "pages/inspector/timescale.js"
+};
+static const unsigned char tree_js[] = {
+#embed "pages/inspector/tree.js"
+};
+static const unsigned char view_js[] = {
+#embed "pages/inspector/view.js"
+};
+static const unsigned char virtual_rows_js[] = {
+#embed "pages/inspector/virtual-rows.js"
+};
+static const unsigned char words_js[] = {
+#embed "pages/inspector/words.js"
+};
+
+static const struct apus_page pages[] = {
+    PAGE("/", HTML, index_html),
+    PAGE("/inspector/actor-database.js", SCRIPT, actor_database_js),
+    PAGE("/inspector/actor-events.js", SCRIPT, actor_events_js),
+    PAGE("/inspector/actor-facts.js", SCRIPT, actor_facts_js),
+    PAGE("/inspector/actor-page.js", SCRIPT, actor_page_js),
+    PAGE("/inspector/apus/actor.js", SCRIPT, apus_actor_js),
+    PAGE("/inspector/apus/address.js", SCRIPT, apus_address_js),
+    PAGE("/inspector/apus/atlas.js", SCRIPT, apus_atlas_js),
+    PAGE("/inspector/apus/changes.js", SCRIPT, apus_changes_js),
+    PAGE("/inspector/apus/client.js", SCRIPT, apus_client_js),
+    PAGE("/inspector/apus/clock.js", SCRIPT, apus_clock_js),
+    PAGE("/inspector/apus/connections.js", SCRIPT, apus_connections_js),
+    PAGE("/inspector/apus/dispatcher.js", SCRIPT, apus_dispatcher_js),
+    PAGE("/inspector/apus/errors.js", SCRIPT, apus_errors_js),
+    PAGE("/inspector/apus/exchange.js", SCRIPT, apus_exchange_js),
+    PAGE("/inspector/apus/index.js", SCRIPT, apus_index_js),
+    PAGE("/inspector/apus/json.js", SCRIPT, apus_json_js),
+    PAGE("/inspector/apus/link.js", SCRIPT, apus_link_js),
+    PAGE("/inspector/apus/node-urls.js", SCRIPT, apus_node_urls_js),
+    PAGE("/inspector/apus/observation.js", SCRIPT, apus_observation_js),
+    PAGE("/inspector/apus/page.js", SCRIPT, apus_page_js),
+    PAGE("/inspector/apus/places.js", SCRIPT, apus_places_js),
+    PAGE("/inspector/apus/refusal.js", SCRIPT, apus_refusal_js),
+    PAGE("/inspector/apus/routes.js", SCRIPT, apus_routes_js),
+    PAGE("/inspector/apus/session.js", SCRIPT, apus_session_js),
+    PAGE("/inspector/apus/settings.js", SCRIPT, apus_settings_js),
+    PAGE("/inspector/apus/siphash.js", SCRIPT, apus_siphash_js),
+    PAGE("/inspector/bulk.js", SCRIPT, bulk_js),
+    PAGE("/inspector/census.js", SCRIPT, census_js),
+    PAGE("/inspector/cluster-changes.js", SCRIPT, cluster_changes_js),
+    PAGE("/inspector/cluster-node.js", SCRIPT, cluster_node_js),
+    PAGE("/inspector/cluster-page.js", SCRIPT, cluster_page_js),
+    PAGE("/inspector/command-dialog.js", SCRIPT, command_dialog_js),
+    PAGE("/inspector/command-fields.js", SCRIPT, command_fields_js),
+    PAGE("/inspector/commands.js", SCRIPT, commands_js),
+    PAGE("/inspector/dialog.js", SCRIPT, dialog_js),
+    PAGE("/inspector/dom.js", SCRIPT, dom_js),
+    PAGE("/inspector/folding.js", SCRIPT, folding_js),
+    PAGE("/inspector/graph-layout.js", SCRIPT, graph_layout_js),
+    PAGE("/inspector/graph.js", SCRIPT, graph_js),
+    PAGE("/inspector/home-page.js", SCRIPT, home_page_js),
+    PAGE("/inspector/icon.svg", PICTURE, icon_svg),
+    PAGE("/inspector/json-view.js", SCRIPT, json_view_js),
+    PAGE("/inspector/main.js", SCRIPT, main_js),
+    PAGE("/inspector/menu.js", SCRIPT, menu_js),
+    PAGE("/inspector/node.js", SCRIPT, node_js),
+    PAGE("/inspector/operation-details.js", SCRIPT, operation_details_js),
+    PAGE("/inspector/parts.js", SCRIPT, parts_js),
+    PAGE("/inspector/route.js", SCRIPT, route_js),
+    PAGE("/inspector/schema-form.js", SCRIPT, schema_form_js),
+    PAGE("/inspector/sentence.js", SCRIPT, sentence_js),
+    PAGE("/inspector/statuses.js", SCRIPT, statuses_js),
+    PAGE("/inspector/style.css", STYLE, style_css),
+    PAGE("/inspector/timeline.js", SCRIPT, timeline_js),
+    PAGE("/inspector/timescale.js", SCRIPT, timescale_js),
+    PAGE("/inspector/tree.js", SCRIPT, tree_js),
+    PAGE("/inspector/view.js", SCRIPT, view_js),
+    PAGE("/inspector/virtual-rows.js", SCRIPT, virtual_rows_js),
+    PAGE("/inspector/words.js", SCRIPT, words_js),
+};
+
+const struct apus_page *apus_pages(size_t *count) {
+    *count = sizeof(pages) / sizeof(pages[0]);
+    return pages;
+}
