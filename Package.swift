@@ -197,7 +197,7 @@ let package = Package(
 
         // Gateway: the client protocol and its server
         core("AccessCore", in: "Gateway"),
-        core("ClientProtocol", in: "Gateway"),
+        core("ClientProtocol", in: "Gateway", ["AccessCore"]),
         core("ClientRouting", in: "Gateway", ["ClientProtocol"]),
         core("SessionCore", in: "Gateway", ["ClientProtocol"]),
         driver("TLSChannel", in: "Gateway", ["TLSStream", "CApusOpenSSL"] + nio),

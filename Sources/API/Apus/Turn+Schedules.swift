@@ -105,12 +105,11 @@ extension Turn {
         if name == nil, schedules.contains(where: { $0.name == chosen && $0.isSet }) {
             // The second would take the place of the first, which nobody wants who writes both.
             encodingFailure = ActorError(
-                "unnamed",
+                .scheduleUnnamed,
                 """
                 action "\(chosen)" is scheduled twice; give each schedule a name with schedule(…, \
                 named: …)
-                """,
-                group: "schedule")
+                """)
         }
         return add(call, chosen, missed, overlap, rule)
     }
@@ -122,15 +121,14 @@ extension Turn {
         do {
             guard 1...Schedule.nameBytesMax ~= name.utf8.count else {
                 throw ActorError(
-                    "invalid", "a schedule name must be 1 to \(Schedule.nameBytesMax) bytes long",
-                    group: "schedule")
+                    .scheduleInvalid, "a schedule name must be 1 to \(Schedule.nameBytesMax) bytes long")
             }
             let rule = try rule()
             let next: Timestamp? =
                 if case .once(let time) = rule { max(time, now) } else { rule.next(after: now) }
             guard let next else {
                 throw ActorError(
-                    "invalid", "the schedule \(rule.description) would never fire", group: "schedule")
+                    .scheduleInvalid, "the schedule \(rule.description) would never fire")
             }
             schedules.append(
                 .set(
@@ -138,7 +136,7 @@ extension Turn {
                         name: name, action: try call.name.get(), input: try call.input.get(), rule: rule,
                         missed: missed, overlap: overlap, next: next)))
         } catch let fault as ScheduleRule.Fault {
-            encodingFailure = ActorError("invalid", fault.description, group: "schedule")
+            encodingFailure = ActorError(.scheduleInvalid, fault.description)
         } catch { encodingFailure = error }
         return name
     }

@@ -45,7 +45,7 @@ final class AccessFile: AccessRegister {
             var book = known
             guard body(&book) else { throw .tooManyTokens }
             do throws(StoreError) { try DurableFile.replace(path, with: book.encoded()) } catch {
-                throw ActorError("unavailable", "cannot store the tokens: \(error)", group: "node")
+                throw ActorError(.nodeUnavailable, "cannot store the tokens: \(error)")
             }
             known = book
         }
@@ -78,37 +78,34 @@ final class ClusterAccess: AccessRegister {
     private func propose(_ commands: [Command]) async throws(ActorError) {
         guard let control = place.withLock({ $0 })?.control, let map = await control.currentMap() else {
             throw ActorError(
-                "unavailable",
+                .nodeUnavailable,
                 """
                 the node has not received the partition map, which stores the tokens; try again \
                 shortly
-                """,
-                group: "node")
+                """)
         }
         guard map.constants.formats.hasAccess else { throw .upgradePending("managing tokens", needs: .v2) }
         let outcomes: [Outcome]
         do { outcomes = try await control.propose(commands) } catch {
             throw ActorError(
-                "unavailable",
+                .nodeUnavailable,
                 """
                 a majority of the voters did not respond, so the change may or may not have been \
                 applied; check `apus tokens list`
-                """,
-                group: "node")
+                """)
         }
         for case .refused(let refusal) in outcomes {
             if refusal == .full { throw .tooManyTokens }
-            throw ActorError("refused", "\(refusal)", group: "access")
+            throw ActorError(.tokenChangeRefused, "\(refusal)")
         }
     }
 }
 
 extension ActorError {
     fileprivate static let tooManyTokens = ActorError(
-        "full",
+        .tooManyTokens,
         """
         the limit of \(AccessBook.grantsMax) tokens is reached; revoke some or wait for them to \
         expire
-        """,
-        group: "access")
+        """)
 }

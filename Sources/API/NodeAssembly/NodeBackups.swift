@@ -76,8 +76,7 @@ final class NodeBackups: BackupSource {
         }
         guard isFree else {
             throw ActorError(
-                "busy", "another backup is in progress; an abandoned backup expires after two minutes",
-                group: "backup")
+                .backupBusy, "another backup is in progress; an abandoned backup expires after two minutes")
         }
         _ = await host.holdMessages(for: Self.holdMax)
         state.withLock { state in
@@ -188,7 +187,7 @@ final class NodeBackups: BackupSource {
     }
 
     private static func refusal(_ sentence: String) -> ActorError {
-        ActorError("unavailable", "the backup failed: \(sentence)", group: "node")
+        ActorError(.nodeUnavailable, "the backup failed: \(sentence)")
     }
 
     private static func json(_ document: some Encodable) throws(ActorError) -> Payload {

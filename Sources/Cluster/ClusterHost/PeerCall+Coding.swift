@@ -113,7 +113,7 @@ extension CallOutcome {
     /// A version 1 owner takes newer operations for calls of unknown actions. They succeed after the upgrade.
     func explained(for request: ActorRequest, at version: FormatVersion) -> CallOutcome {
         guard version < .v2, case .answered(.failure(let error)) = self,
-            (error.group, error.code) == ("actor", "action_not_found")
+            error.is(.actionNotFound)
         else { return self }
         if case .action = request.operation { return self }
         return .answered(.failure(.upgradePending("this operation", needs: .v2)))

@@ -122,8 +122,7 @@ actor PeerExchange {
         var reader = ByteReader(frame.payload)
         guard (try? reader.byte()) != nil, let id = try? reader.varint() else { return }
         let error = ActorError(
-            "internal_error", "a node cannot decode a forwarded request or its response; see the nodes' logs",
-            group: "internal")
+            .internalError, "a node cannot decode a forwarded request or its response; see the nodes' logs")
         if frame.kind == ClusterFrames.answer {
             ledger.answered(id, by: node)?(.answered(.failure(error)))
         } else {

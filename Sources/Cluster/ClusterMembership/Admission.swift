@@ -134,9 +134,8 @@ struct Admission: Sendable {
                 """
                 : "send the command to that node"
             return ActorError(
-                "not_founder",
-                "join tokens are managed by the node that bootstrapped the cluster\(place): \(advice)",
-                group: "cluster")
+                .notFounder,
+                "join tokens are managed by the node that bootstrapped the cluster\(place): \(advice)")
         }
     }
 }

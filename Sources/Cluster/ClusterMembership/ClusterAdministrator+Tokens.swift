@@ -38,8 +38,7 @@ extension ClusterAdministrator {
     ) async throws(ActorError) -> DoneDocument {
         guard let bytes = Self.bytes(hex: id), try await admission.revoke(bytes) else {
             throw ActorError(
-                "unknown_token", "unknown join token; see `apus cluster token list`",
-                group: "cluster")
+                .unknownJoinToken, "unknown join token; see `apus cluster token list`")
         }
         return DoneDocument(message: "join token revoked")
     }

@@ -161,17 +161,15 @@ struct MapCommands: Sendable {
 
     static func unknown(_ node: NodeID) -> ActorError {
         ActorError(
-            "unknown_node", "the cluster has no node \(node.rawValue); see `apus cluster nodes`",
-            group: "cluster")
+            .unknownNode, "the cluster has no node \(node.rawValue); see `apus cluster nodes`")
     }
 
     private static func unknown(_ partition: PartitionID, in map: ClusterMap) -> ActorError {
         ActorError(
-            "unknown_partition",
+            .unknownPartition,
             """
             partition \(partition.rawValue) does not exist; partitions are numbered 0 to \
             \(map.partitions.count - 1)
-            """,
-            group: "cluster")
+            """)
     }
 }

@@ -49,6 +49,6 @@ extension BackupSource {
 public struct NoBackups: BackupSource {
     public init() {}
     public func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload {
-        throw ActorError("unavailable", "this node has no data to back up yet", group: "node")
+        throw ActorError(.nodeUnavailable, "this node has no data to back up yet")
     }
 }

@@ -32,11 +32,11 @@ extension HTTPConnectionHandler {
         case .failure(let refusal): answer(HTTPAnswer(refusal))
         case .success(.connect):
             let error = ActorError(
-                "upgrade_required",
+                .upgradeRequired,
                 """
                 this path requires WebSocket version 13 with the subprotocol \(ClientWire.subprotocol) or \
                 \(ClientWire.subprotocolCBOR)
-                """, group: "request")
+                """)
             answer(HTTPAnswer(error))
         case .success(.page(let path)):
             let page = gateway.configuration.servesInspector ? InspectorPage.all[path] : nil

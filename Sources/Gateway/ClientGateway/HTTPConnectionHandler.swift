@@ -210,11 +210,11 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             switch result.flatMap(\.readable) {
             case .success(let reply): answer(exchange.answer(with: reply))
             case .failure(let error):
-                if error.code == "not_found", let refusal = exchange.refusal {
+                if error.is(.actorNotFound), let refusal = exchange.refusal {
                     return answer(HTTPAnswer(refusal))
                 }
                 guard case .success(.databaseUnlessActor(let owner, _)) = exchange.route,
-                    error.code == "not_found", !exchange.asksDatabase
+                    error.is(.actorNotFound), !exchange.asksDatabase
                 else { return answer(HTTPAnswer(error)) }
                 askDatabase(of: owner, exchange)
             }
@@ -397,7 +397,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         guard let context else { return }
         switch phase {
         case .receiving:
-            answer(HTTPAnswer(ActorError("timeout", reason.text, group: "request")), closing: true)
+            answer(HTTPAnswer(ActorError(.requestTimeout, reason.text)), closing: true)
             closeAfterLinger()
         default:
             letGo()
@@ -444,9 +444,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private static func refusal(of failure: HTTPParserError) -> ActorError {
         switch failure {
         case .headerOverflow:
-            ActorError("head_too_large", "the request headers are too large", group: "request")
+            ActorError(.headTooLarge, "the request headers are too large")
         case .invalidVersion:
-            ActorError("version_not_supported", "only HTTP/1.0 and HTTP/1.1 are supported", group: "request")
+            ActorError(.versionNotSupported, "only HTTP/1.0 and HTTP/1.1 are supported")
         default: .badRequest("the request is not valid HTTP/1.1")
         }
     }

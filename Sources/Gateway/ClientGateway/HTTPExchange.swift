@@ -160,7 +160,7 @@ final class HTTPExchange {
 
     /// The request for the node, once the body is whole.
     func actorRequest(_ address: ActorAddress, _ verb: HTTPRoute.Verb) throws(ActorError) -> ActorRequest {
-        var identity = try self.identity
+        let identity = try self.identity
         var timeLeftMillis: UInt64?
         if let timeLeft {
             guard let millis = UInt64(timeLeft) else {
@@ -173,12 +173,12 @@ final class HTTPExchange {
         case .getOrCreate:
             let input = try payload(field: "input")
             operation = .getOrCreate(input: input == .null ? nil : input)
-        case .describe: (operation, identity) = (.describe, nil)
-        case .history: (operation, identity) = (.history, nil)
-        case .previousHistory: (operation, identity) = (.previousHistory, nil)
-        case .firings: (operation, identity) = (.firings, nil)
-        case .savedRun: (operation, identity) = (.savedRun, nil)
-        case .awaitRun: (operation, identity) = (.awaitRun, nil)
+        case .describe: operation = .describe
+        case .history: operation = .history
+        case .previousHistory: operation = .previousHistory
+        case .firings: operation = .firings
+        case .savedRun: operation = .savedRun
+        case .awaitRun: operation = .awaitRun
         case .destroy: operation = .destroy
         case .action(let name):
             operation = .init(calling: name, input: try payload(field: "input") ?? .null)
@@ -188,7 +188,9 @@ final class HTTPExchange {
         case .queue(let name): operation = try queueOperation(name)
         }
         return ActorRequest(
-            target: address, operation: operation, identity: identity, timeLeftMillis: timeLeftMillis)
+            target: address, operation: operation,
+            identity: operation.traits.repetition == .readOnly ? nil : identity,
+            timeLeftMillis: timeLeftMillis)
     }
 
     /// The answer with a reply to the request. What operators ask is answered by the output itself.
@@ -372,7 +374,6 @@ struct HTTPAnswer {
 
 extension ActorError {
     fileprivate static let foreignOrigin = ActorError(
-        "foreign_origin",
-        "requests from this origin are not allowed; start the node with --allow-origin to allow them",
-        group: "request")
+        .foreignOrigin,
+        "requests from this origin are not allowed; start the node with --allow-origin to allow them")
 }

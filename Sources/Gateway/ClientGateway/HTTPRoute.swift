@@ -40,7 +40,7 @@ package enum HTTPRoute: Hashable {
 
     /// A request line that names nothing.
     package struct Refusal: Error, Hashable {
-        var error: ActorError
+        package var error: ActorError
         /// For 405: the methods that the path has.
         var allow: [String] = []
     }
@@ -67,16 +67,12 @@ package enum HTTPRoute: Hashable {
             self = try Self.steeringOfMany(query: parts[1])
         case ("actors", 1):
             self = try Self.readOnly(Self.listing(query: parts.count > 1 ? parts[1] : ""), method)
-        case ("actors", 5...) where Self.asksForEvents(segments, method):
-            self = try Self.events(segments[1], segments[2...], query: parts.count > 1 ? parts[1] : "")
         case ("actors", 3...):
-            self = try Self.actor(segments[1], segments[2...], method)
-            if case .actor(let address, .history) = self, parts.count > 1 {
-                let query = parts[1].split(separator: "&")
-                if query.contains("run=previous") { self = .actor(address, .previousHistory) }
-                if query.contains("of=schedules") { self = .actor(address, .firings) }
-                if query.contains("form=stored") { self = .actor(address, .savedRun) }
-            }
+            let target = ActorRouteParser(method: method, query: parts.count > 1 ? parts[1] : "")
+            self = try target.firstForm(kind: segments[1], segments[2...])
+        case ("v2", 4...) where segments[1] == "actors":
+            let target = ActorRouteParser(method: method, query: parts.count > 1 ? parts[1] : "")
+            self = try target.secondForm(kind: segments[2], key: segments[3], segments[4...])
         case ("access", 1...2): self = .access(try Self.access(segments.dropFirst(), method))
         case ("backup", 2...3): self = .backup(try Self.backup(segments.dropFirst(), method))
         case ("audit", 1):
@@ -103,16 +99,17 @@ package enum HTTPRoute: Hashable {
             separator: UInt8(ascii: "/"), omittingEmptySubsequences: false
         ).map(Substring.init)
         guard segments.count > 1, segments.last?.isEmpty == true else { return segments }
-        let isOfKey = segments[0] == "actors" && segments.count > 2
+        let isOfKey =
+            segments[0] == "actors" && segments.count > 2 || segments[0] == "v2" && segments.count == 4
         let hasName =
             method == "POST" && segments.count >= 6
-            && Suffix(rawValue: String(segments[segments.count - 3])) != nil
+            && ActorRouteParser.takesName(segments[segments.count - 3])
         if !isOfKey || hasName { segments.removeLast() }
         return segments
     }
 
     static let nothing = Refusal(
-        error: ActorError("not_found", "no route matches this path", group: "request"))
+        error: ActorError(.routeNotFound, "no route matches this path"))
 
     /// `after=`, a version of the map.
     private static func map(query: Substring) throws(Refusal) -> ClusterOperation {
@@ -185,97 +182,12 @@ package enum HTTPRoute: Hashable {
         return route
     }
 
-    private static func notAllowed(_ method: String, _ allow: [String]) -> Refusal {
+    static func notAllowed(_ method: String, _ allow: [String]) -> Refusal {
         Refusal(
             error: ActorError(
-                "method_not_allowed", "this path does not support \(method.prefix(20))",
-                group: "request",
+                .methodNotAllowed, "this path does not support \(method.prefix(20))",
                 metadata: ["allow": allow.joined(separator: ", ")]),
             allow: allow)
-    }
-
-    /// `/actors/{kind}/{key…}` with its suffixes. The suffix is looked for from the right and by its literal
-    /// letters: a key that ends like one is reached by escaping a letter of it (`%61ctions`).
-    private static func actor(
-        _ kindSegment: Substring, _ rest: ArraySlice<Substring>, _ method: String
-    ) throws(Refusal) -> HTTPRoute {
-        let count = rest.count
-        if count >= 3, let place = Suffix(rawValue: String(rest[rest.endIndex - 2])) {
-            guard method == "POST" else { throw notAllowed(method, ["POST"]) }
-            let address = try address(kindSegment, rest.dropLast(2))
-            guard let name = percentDecoded(rest[rest.endIndex - 1]), !name.isEmpty, name.utf8.count <= 256
-            else {
-                throw Refusal(error: .badRequest("the name at the end of the path is malformed"))
-            }
-            return .actor(address, place == .actions ? .action(name) : .queue(name))
-        }
-        if count >= 2, method == "POST", rest.last == "await" {
-            return .actor(try address(kindSegment, rest.dropLast()), .awaitRun)
-        }
-        if count >= 2, method == "POST", let name = rest.last.map(String.init), Steering.names.contains(name)
-        {
-            return .actor(try address(kindSegment, rest.dropLast()), .steer(name))
-        }
-        if count >= 3, method == "POST", rest[rest.endIndex - 2] == "database",
-            let command = rest.last.flatMap({ DatabaseRequest.Command(rawValue: String($0)) })
-        {
-            return .actor(try address(kindSegment, rest.dropLast(2)), .database(command))
-        }
-        if count >= 2, rest.last == "database", ["GET", "HEAD"].contains(method) {
-            return .databaseUnlessActor(
-                try address(kindSegment, rest.dropLast()), try address(kindSegment, rest))
-        }
-        if count >= 2, rest.last == "history" {
-            guard ["GET", "HEAD"].contains(method) else { throw notAllowed(method, ["GET", "HEAD"]) }
-            return .actor(try address(kindSegment, rest.dropLast()), .history)
-        }
-        let verb: Verb
-        switch method {
-        case "GET", "HEAD": verb = .describe
-        case "PUT": verb = .getOrCreate
-        case "DELETE": verb = .destroy
-        default: throw notAllowed(method, ["GET", "HEAD", "PUT", "DELETE"])
-        }
-        return .actor(try address(kindSegment, rest), verb)
-    }
-
-    private static func asksForEvents(_ segments: [Substring], _ method: String) -> Bool {
-        // The last part says what is asked for, if it can.
-        (method == "GET" || method == "HEAD") && segments[segments.endIndex - 2] == "events"
-            && !["history", "database", ""].contains(segments[segments.endIndex - 1])
-    }
-
-    private static func events(
-        _ kindSegment: Substring, _ rest: ArraySlice<Substring>, query: Substring
-    ) throws(Refusal) -> HTTPRoute {
-        guard let name = rest.last.flatMap(percentDecoded), 1...256 ~= name.utf8.count else {
-            throw Refusal(error: .badRequest("the name at the end of the path is malformed"))
-        }
-        let after = query.split(separator: "&").first { $0.hasPrefix("lastEventId=") }
-        return .events(
-            try address(kindSegment, rest.dropLast(2)), name,
-            after: after.flatMap { percentDecoded($0.dropFirst(12)) },
-            unlessActor: try? address(kindSegment, rest))
-    }
-
-    private enum Suffix: String { case actions, queues }
-
-    private static func address(
-        _ kindSegment: Substring, _ keySegments: ArraySlice<Substring>
-    ) throws(Refusal) -> ActorAddress {
-        guard let name = percentDecoded(kindSegment) else {
-            throw Refusal(error: .badRequest("the kind in the path is not percent-encoded UTF-8"))
-        }
-        var parts: [String] = []
-        for segment in keySegments {
-            guard let part = percentDecoded(segment) else {
-                throw Refusal(error: .badRequest("the key in the path is not percent-encoded UTF-8"))
-            }
-            parts.append(part)
-        }
-        do throws(AddressError) {
-            return ActorAddress(kind: try ActorKind(name), key: try ActorKey(parts))
-        } catch { throw Refusal(error: .badRequest(error.description)) }
     }
 
     /// `kind=`, `status=` and `fields=` (perhaps several times), `after=` (an address as it is in paths, its

@@ -36,7 +36,7 @@ public struct NoCluster: ClusterAdministration {
         _ operation: ClusterOperation, _ body: Payload
     ) async throws(ActorError) -> Payload {
         guard operation == .describe else {
-            throw ActorError("alone", Self.sentence, group: "cluster")
+            throw ActorError(.notClustered, Self.sentence)
         }
         var text = JSONText()
         text.object {

@@ -96,15 +96,14 @@ extension ActorError {
     /// There is an answer, and no client could read it.
     static func unreadable(_ why: String) -> ActorError {
         ActorError(
-            "unreadable_reply", "the request was executed, but its response cannot be decoded: \(why)",
-            group: "internal")
+            .unreadableReply, "the request was executed, but its response cannot be decoded: \(why)")
     }
 
     /// A value of an actor's code that nests deeper than what tells of it may.
     public static func tooDeep(_ what: String) -> ActorError {
         ActorError(
-            "too_deep",
+            .tooDeep,
             "\(what) has more than \(JSONScanner.valueDepthMax) levels of nested arrays and objects",
-            group: "message", metadata: ["limit": String(JSONScanner.valueDepthMax)])
+            metadata: ["limit": String(JSONScanner.valueDepthMax)])
     }
 }

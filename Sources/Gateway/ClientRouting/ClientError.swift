@@ -29,3 +29,7 @@ public enum ClientError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 }
+
+extension ClientError: ActorErrorWrapper {
+    package var wrappedError: ActorError? { if case .actor(let error) = self { error } else { nil } }
+}

@@ -144,12 +144,11 @@ package struct RequestLedger {
 extension ActorError {
     static func outcomeUnknown(after losses: Int) -> ActorError {
         ActorError(
-            "outcome_unknown",
+            .outcomeUnknown,
             """
             the connection was lost \(losses) times before a response arrived; the request may have been \
             executed
-            """,
-            group: "request")
+            """)
     }
 }
 

@@ -95,14 +95,14 @@ extension RoutingCore {
         _ id: LinkID, _ error: ActorError, _ now: Duration, _ effects: inout [Effect]
     ) {
         guard let link = links[id] else { return }
-        if error.group == "cluster", error.code == "alone" {
+        if error.is(.notClustered) {
             links[id]?.tellsMap = false
             guard !link.isTrusted || table != nil else { return }
             guard isReplaceable(by: link, now) else { return isForeign(id, now, &effects) }
             table = nil
             return trust(id, now, &effects)
         }
-        if error.group == "node", error.code == "stopping" { links[id]?.phase = .leaving }
+        if error.is(.nodeStopping) { links[id]?.phase = .leaving }
         links[id]?.askAt = now + settings.mapPause
         ask(now, &effects)
         seek(now, &effects)

@@ -164,18 +164,17 @@ extension ActorError {
     /// A connection has as many waiting requests as one connection may have. The request was not executed.
     static func tooManyWaiting(_ limits: SessionLimits) -> ActorError {
         ActorError(
-            "too_many_waiting",
+            .tooManyWaiting,
             """
             a connection can have at most \(limits.waitingMax) waiting requests of \(limits.waitingBytesMax) \
             bytes in total; the request was not executed, cancel some or open another connection
-            """, group: "session", metadata: ["limit": String(limits.waitingMax)])
+            """, metadata: ["limit": String(limits.waitingMax)])
     }
 
     /// A connection asked for more subscriptions than one connection may have.
     public static func tooManySubscriptions(limit: Int) -> ActorError {
         ActorError(
-            "too_many_subscriptions", "a connection can have at most \(limit) subscriptions",
-            group: "session",
+            .tooManySubscriptions, "a connection can have at most \(limit) subscriptions",
             metadata: ["limit": String(limit)])
     }
 }

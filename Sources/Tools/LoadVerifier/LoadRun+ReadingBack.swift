@@ -86,7 +86,7 @@ extension LoadRun {
         do {
             let output = try await connection.call(try address("verifyAccount", number), "ledger", .null)
             return try decode(VerifiedLedger.self, output, "verifyAccount", number)
-        } catch ClientError.actor(let error) where error.code == "action_not_found" {
+        } catch ClientError.actor(let error) where error.is(.actionNotFound) {
             return nil
         } catch let error as ClientError {
             throw LoadFailure(description: "cannot read back the ledger of account \(number): \(error)")
@@ -211,7 +211,7 @@ extension LoadRun {
     private func members(_ kind: String, _ number: Int) async throws -> [String: Payload]? {
         do {
             return try (try await connection.describe(try address(kind, number))).members()
-        } catch ClientError.actor(let error) where error.code == "not_found" {
+        } catch ClientError.actor(let error) where error.is(.actorNotFound) {
             return nil
         } catch let error as ClientError {
             throw LoadFailure(description: "cannot read back \(kind) \(number): \(error)")

@@ -4,63 +4,66 @@ import Testing
 
 @Suite("The errors page matches the code")
 struct ErrorPageTests {
-    private struct Entry {
-        /// The group and the code, such as `actor.not_found`.
-        var name: String
-        var status: String
-        var cause: String
-        var remedy: String
+    /// The groups in each generated section of the page.
+    private static let sections = [
+        "actors": ["actor", "internal"], "queues": ["queue", "event", "stream", "outbox", "message"],
+        "schedules": ["schedule"], "databases": ["database"], "requests": ["request", "session"],
+        "access": ["access"], "nodes": ["node", "backup"], "clusters": ["cluster"],
+    ]
+
+    /// The constants of the catalogue with their comments, by the name of their code.
+    private static func declarations() throws -> [String: (constant: String, cause: String)] {
+        let file = ReferencePage.repository.appending(
+            path: "Sources/Gateway/ClientProtocol/ErrorCatalogue.swift")
+        let pattern = /((?: *\/\/\/.*\n)+) *public static let (\w+) = Self\(\s*"([\w.]+)"/
+        let matches = try String(contentsOf: file, encoding: .utf8).matches(of: pattern)
+        return Dictionary(
+            uniqueKeysWithValues: matches.map { match in
+                let cause = match.1.split(whereSeparator: \.isWhitespace).filter { $0 != "///" }
+                return (String(match.3), (String(match.2), cause.joined(separator: " ")))
+            })
     }
 
-    private static func entries() throws -> [Entry] {
-        try ReferencePage("errors").text().split(separator: "\n").compactMap { line in
-            guard let row = line.wholeMatch(of: /\| `(\w+\.\w+)` \|([^|]*)\|([^|]*)\|([^|]*)\|/) else {
-                return nil
+    @Test func thePageListsTheCatalogue() throws {
+        let declarations = try Self.declarations()
+        #expect(Set(declarations.keys) == Set(ActorError.Code.all.map(\.description)), "update Code.all")
+        let groups = Set(Self.sections.values.joined())
+        #expect(ActorError.Code.all.filter { !groups.contains($0.group) } == [], "add a section")
+        for (section, groups) in Self.sections {
+            let rows = try ActorError.Code.all.filter { groups.contains($0.group) }.map { code in
+                let (constant, cause) = try #require(declarations[code.description])
+                // Clients create this error, so there is no response with a status.
+                let status = code == .outcomeUnknown ? "" : String(code.httpStatus)
+                let remedy = try #require(code.remedy)
+                return "| `\(code)` | `.\(constant)` | \(status) | \(cause) | \(remedy) |"
             }
-            let cells = [row.1, row.2, row.3, row.4].map { $0.trimmingCharacters(in: .whitespaces) }
-            return Entry(name: cells[0], status: cells[1], cause: cells[2], remedy: cells[3])
+            try ReferencePage("errors").expect(
+                section: section,
+                toBe: ["| Error | Swift | HTTP | Cause | Remedy |", "|---|---|---|---|---|"] + rows)
         }
     }
 
-    /// The errors that the node and the clients create with a literal code.
-    private static func literalNames() throws -> Set<String> {
-        var names: Set<String> = []
-        for source in try ReferencePage.sources() {
-            for call in source.components(separatedBy: "ActorError(").dropFirst() {
-                guard let code = call.prefixMatch(of: /\s*"(\w+)"/),
-                    let group = call.firstMatch(of: /group: "(\w+)"/)
-                else { continue }
-                names.insert("\(group.1).\(code.1)")
+    @Test func sourcesUseTheCatalogueInsteadOfStrings() throws {
+        let literals = try ReferencePage.sources().flatMap { source in
+            source.components(separatedBy: "ActorError(").dropFirst().compactMap { call in
+                call.prefixMatch(of: /\s*"(\w+)"/).flatMap { code in
+                    call.firstMatch(of: /group: "(\w+)"/).map { "\($0.1).\(code.1)" }
+                }
             }
         }
-        for source in try ReferencePage.sources(in: "clients/javascript/src", extension: "js") {
-            names.formUnion(source.matches(of: /clientError\("(\w+)"/).map { "client.\($0.1)" })
-        }
-        return names
+        #expect(literals == [], "add these errors to ErrorCatalogue.swift and use their constants")
     }
 
-    /// The errors whose code is a `DatabaseError.Reason`.
-    private static func databaseNames() throws -> [String] {
+    @Test func everyDatabaseReasonIsInTheCatalogue() throws {
         let sources = try ReferencePage.sources(in: "Sources/Base/SQLValues").joined()
         let reasons = try #require(sources.firstMatch(of: /enum Reason\b[^}]*/)).output
-        return reasons.matches(of: /\n\s*case (\w+)/).map { "database.\($0.1)" }
+        let listed = ActorError.Code.all.filter { $0.group == "database" }.map(\.name)
+        #expect(Set(reasons.matches(of: /\n\s*case (\w+)/).map { String($0.1) }) == Set(listed))
     }
 
-    @Test func everyErrorIsListedAndNoOthers() throws {
-        let names = try Self.literalNames().union(Self.databaseNames())
-        let listed = try Set(Self.entries().map(\.name))
-        #expect(names.subtracting(listed) == [], "add these errors to docs/reference/errors.md")
-        #expect(listed.subtracting(names) == [], "remove these errors from docs/reference/errors.md")
-    }
-
-    @Test func everyEntryHasItsStatusACauseAndARemedy() throws {
-        for entry in try Self.entries() {
-            let parts = entry.name.split(separator: ".").map(String.init)
-            let status = ActorError(parts[1], "", group: parts[0]).httpStatus
-            // Clients create these errors, so there is no response with a status.
-            let isLocal = parts[0] == "client" || entry.name == "request.outcome_unknown"
-            #expect(entry.status == (isLocal ? "" : String(status)), "\(entry.name)")
-            #expect(!entry.cause.isEmpty && !entry.remedy.isEmpty, "\(entry.name)")
-        }
+    @Test func thePageListsTheErrorsOfTheJavaScriptClient() throws {
+        let sources = try ReferencePage.sources(in: "clients/javascript/src", extension: "js").joined()
+        let listed = try ReferencePage("errors").text().matches(of: /\| `client\.(\w+)` \|/).map(\.1)
+        #expect(Set(sources.matches(of: /clientError\("(\w+)"/).map(\.1)) == Set(listed))
     }
 }

@@ -136,8 +136,10 @@ final class BackupSafetyTests {
                 ("POST", "/database/query", .database(.query)), ("POST", "/actions/a", .action("a")),
             ]
             for (method, suffix, verb) in requests {
-                let route = try HTTPRoute(method: method, uri: address.requestPath + suffix)
-                #expect(route == .actor(address, verb))
+                let path = address.requestPath + suffix
+                for uri in [path, try #require(ActorAddress.firstForm(of: path))] {
+                    #expect(try HTTPRoute(method: method, uri: uri) == .actor(address, verb))
+                }
             }
         }
     }

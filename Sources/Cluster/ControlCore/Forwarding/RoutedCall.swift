@@ -39,17 +39,9 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     }
 
     /// Whether executing the operation twice has the same effect as executing it once.
-    var isIdempotent: Bool {
-        if case .steer(let steering) = request.operation { steering.isIdempotent } else { isReadOnly }
-    }
+    var isIdempotent: Bool { request.operation.traits.repetition != .needsIdentity }
 
-    var isReadOnly: Bool {
-        switch request.operation {
-        case .describe, .history, .previousHistory, .savedRun, .firings, .awaitRun: true
-        case .database(let use): use.command == .describe || use.command == .read
-        default: false
-        }
-    }
+    var isReadOnly: Bool { request.operation.traits.repetition == .readOnly }
 
     /// The error for a call that found no owner in time.
     func searchFailure(at now: Duration) -> ActorError {
@@ -91,18 +83,17 @@ package enum CallOutcome: Sendable {
 extension ActorError {
     /// The actor's partition has had no responsive owner for some time. The request was not executed.
     package static let unserved = ActorError(
-        "unavailable",
-        "the actor's partition is currently unavailable; the request was not executed, try again",
-        group: "node")
+        .nodeUnavailable,
+        "the actor's partition is currently unavailable; the request was not executed, try again")
 
     /// The owner accepted a change and cannot commit it. The code is `moved`, which clients of every release
     /// treat as an unknown outcome that may be retried under the same identity.
     package static let uncommitted = ActorError(
-        "moved",
+        .actorMoved,
         """
         the owner of the actor's partition cannot commit, usually because a replica and a majority of the \
         voters are unreachable; the outcome is unknown, retry with the same idempotency key
-        """, group: "node", metadata: ["reason": "cannot_commit"])
+        """, metadata: ["reason": "cannot_commit"])
 
     /// Whether the request was not executed because another node owns the actor.
     package var isElsewhere: Bool { group == "node" && code == "not_owner" }

@@ -25,11 +25,11 @@ extension AccessGate {
     func perform(_ operation: AccessOperation, _ body: Payload) async throws(ActorError) -> Payload {
         guard policy.operatorDigest != nil else {
             throw ActorError(
-                "open",
+                .authenticationDisabled,
                 """
                 authentication is disabled on this node; start it with --operator-token-file FILE before \
                 you create tokens
-                """, group: "access")
+                """)
         }
         var text = JSONText()
         switch operation {
@@ -56,7 +56,7 @@ extension AccessGate {
             let found = register.book?.found(by: name) ?? []
             guard !found.isEmpty else {
                 throw ActorError(
-                    "unknown_token", "token \"\(name.prefix(80))\" does not exist", group: "access")
+                    .unknownAccessToken, "token \"\(name.prefix(80))\" does not exist")
             }
             try await register.revoke(found.map(\.digest))
             text.object { text in

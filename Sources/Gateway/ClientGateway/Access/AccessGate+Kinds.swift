@@ -60,7 +60,7 @@ extension AccessRequest.Operation {
         case .action(let name, _): self = .action(name)
         case .send(let queue, _, _), .request(let queue, _, _, _): self = .send(queue: queue)
         case .awaitRun: self = .awaitRun
-        case _ where operation.scope == .read: self = .read
+        case _ where operation.traits.scope == .read: self = .read
         default: return nil
         }
     }

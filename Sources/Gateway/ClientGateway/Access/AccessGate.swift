@@ -157,33 +157,6 @@ struct AccessPass: Hashable, Sendable {
     }
 }
 
-extension ActorRequest.Operation {
-    /// What a caller needs to be allowed.
-    var scope: AccessScopes {
-        switch self {
-        case .getOrCreate, .create, .action, .send, .request, .awaitRun: .call
-        case .describe, .history, .previousHistory, .savedRun, .firings: .read
-        case .destroy, .steer: .operate
-        case .database(let request):
-            switch request.command {
-            case .describe, .read: .read
-            case .query: request.writes ? .operate : .read
-            case .replace: .operate
-            }
-        }
-    }
-}
-
-extension DatabaseRequest {
-    /// Whether a query says that it changes something. Without that word the actor refuses to.
-    fileprivate var writes: Bool {
-        let bytes = document.bytes
-        // What cannot be read for sure, such as a member that comes twice, is taken for a change.
-        guard let members = try? JSONSlice.members(of: bytes.span) else { return true }
-        return members["write"].map { $0.boolean(in: bytes.span) != false } ?? false
-    }
-}
-
 extension ClusterOperation {
     /// What a caller needs to be allowed; nil: it proves itself.
     var scope: AccessScopes? {

@@ -58,34 +58,30 @@ public struct NoAccessRegister: AccessRegister {
 
 extension ActorError {
     fileprivate static let noTokens = ActorError(
-        "no_tokens", "this node does not store tokens", group: "access")
+        .tokensUnsupported, "this node does not store tokens")
     static let tokenNeeded = ActorError(
-        "unauthenticated", "authentication is required: send the header Authorization: Bearer TOKEN",
-        group: "access")
+        .unauthenticated, "authentication is required: send the header Authorization: Bearer TOKEN")
     static let tokensUnread = ActorError(
-        "unavailable", "the node has not loaded its tokens yet; try again shortly",
-        group: "node")
+        .nodeUnavailable, "the node has not loaded its tokens yet; try again shortly")
     static let limited = ActorError(
-        "limited", "rate limit exceeded for this client; try again in a second", group: "access")
+        .rateLimited, "rate limit exceeded for this client; try again in a second")
     static let actorLimited = ActorError(
-        "limited", "rate limit exceeded for this actor; try again in a second", group: "access")
+        .rateLimited, "rate limit exceeded for this actor; try again in a second")
     static let tokenUnknown = ActorError(
-        "unauthenticated", "the token is invalid, expired or revoked", group: "access")
+        .unauthenticated, "the token is invalid, expired or revoked")
     static let strangersOperate = ActorError(
-        "forbidden",
+        .forbidden,
         """
         without authentication, the node accepts this request only from its own machine; start it with \
         --operator-token-file, or with --open on a private network
-        """,
-        group: "access")
+        """)
 
     static func outOfScope(_ scope: AccessScopes, _ caller: Caller) -> ActorError {
         let missing = scope.subtracting(caller.scopes).names
         return ActorError(
-            "forbidden",
+            .forbidden,
             missing.isEmpty
                 ? "the token does not grant access to this actor"
-                : "the token lacks the required scope: \(missing.joined(separator: " and "))",
-            group: "access")
+                : "the token lacks the required scope: \(missing.joined(separator: " and "))")
     }
 }

@@ -32,7 +32,7 @@ final class GatewayContext: Sendable {
     ) throws(ActorError) -> RequestToken {
         var request = request
         if case .key = request.identity { request.caller = try access.caller(pass).identity }
-        let scope = request.operation.scope
+        let scope = request.operation.traits.scope
         guard scope == .operate, let trail = configuration.audit else {
             let caller = try access.admit(pass, for: scope, at: request.target, verdict: verdict)
             let mayLook =
@@ -41,7 +41,7 @@ final class GatewayContext: Sendable {
             return service.submit(request, reply: mayLook ? reply : Self.hiding(reply))
         }
         var entry = AuditTrail.Entry(
-            by: try access.caller(pass).name ?? "", from: address(), command: request.operation.name,
+            by: try access.caller(pass).name ?? "", from: address(), command: request.operation.traits.name,
             actor: "\(request.target)")
         do throws(ActorError) { try access.admit(pass, for: scope, at: request.target) } catch {
             entry.error = error
@@ -113,17 +113,5 @@ extension GatewayContext {
         guard !isTrusted else { return whole }
         let isMember = try? JSONSlice.members(of: whole.bytes.span)["member"]?.boolean(in: whole.bytes.span)
         return Payload("{\"member\":\(isMember == true)}")
-    }
-}
-
-extension ActorRequest.Operation {
-    /// For the audit.
-    fileprivate var name: String {
-        switch self {
-        case .steer(let steering): steering.name
-        case .destroy: "destroy"
-        case .database(let request): "database \(request.command.rawValue)"
-        default: "look"
-        }
     }
 }

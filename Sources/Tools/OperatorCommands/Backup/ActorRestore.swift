@@ -121,7 +121,7 @@ struct ActorRestore {
     {
         let parked: Outcome
         do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
-            guard case .refused(let refusal) = error, refusal.code == "not_found" else { throw error }
+            guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
             try replaced.keep(ActorImage(), isUndo: isUndo, staysParked: false)
             return false
         }
@@ -138,7 +138,7 @@ struct ActorRestore {
             try replaced.keep(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
             // A restore from another folder was cut off, and has kept the actor there.
-            if case .refused(let refusal) = error, refusal.code == "half_restored" { return false }
+            if case .refused(let refusal) = error, refusal.is(.halfRestored) { return false }
             if parked.changed { _ = try? await steer(.release) }
             throw error
         }

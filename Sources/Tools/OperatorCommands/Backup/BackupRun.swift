@@ -148,7 +148,7 @@ final class BackupRun: Sendable {
     private func accessTokens() async throws(OperatorFailure) -> Data? {
         for node in nodes {
             do { return Data(try await node.send(.POST, "/backup/tokens")) } catch {
-                guard case .refused(let refusal) = error, refusal.code == "not_found" else { throw error }
+                guard case .refused(let refusal) = error, refusal.is(.routeNotFound) else { throw error }
             }
         }
         return nil

@@ -66,7 +66,7 @@ struct ActorsCommand: AsyncParsableCommand {
                     do throws(OperatorFailure) {
                         _ = try await node.actor(ActorAddress(kind: kind, key: ActorKey(unchecked: [""])))
                     } catch {
-                        if case .refused(let error) = error, error.code == "kind_not_found" {
+                        if case .refused(let error) = error, error.is(.kindNotFound) {
                             throw OperatorFailure.refused(error)
                         }
                     }

@@ -56,7 +56,7 @@ extension ClusterCommand {
                     seeds.append((location, try await Self.ask(location, within: wait)))
                 }
                 if let objection = ClusterText.objection(to: own, at: common.node, seeds: seeds) {
-                    throw OperatorFailure.refused(ActorError("refused", objection, group: "cluster"))
+                    throw OperatorFailure.refused(ActorError(.clusterCommandRefused, objection))
                 }
                 _ = try await node.post(
                     "/cluster/init",

@@ -80,7 +80,7 @@ struct SQLCommand: AsyncParsableCommand {
             do throws(OperatorFailure) {
                 bytes = try await node.query(statement, on: address, write: write)
             } catch {
-                guard case .refused(let refusal) = error, refusal.code == "too_large",
+                guard case .refused(let refusal) = error, refusal.is(.tooLarge),
                     let limit = refusal.metadata["limit"].flatMap({ Int($0) }),
                     statement.utf8.count > limit / 2
                 else { throw error }

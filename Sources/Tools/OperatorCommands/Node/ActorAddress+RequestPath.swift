@@ -1,18 +1,29 @@
 import ApusIdentifiers
 
 extension ActorAddress {
+    private static let pathPrefix = "/v2/actors/"
+
     /// The actor's path in an HTTP request.
-    ///
-    /// Nodes match the words of a route, such as `history` or `actions`, literally and from the end of the
-    /// path. Every later key part that is a lowercase word therefore has its first letter percent-encoded,
-    /// which also covers routes that future releases add.
     package var requestPath: String {
-        let parts = key.parts.enumerated().map { index, part in
+        "\(Self.pathPrefix)\(kind)/" + key.parts.map(ActorKey.percentEncoded).joined(separator: ",")
+    }
+
+    /// Rewrites a path that starts with a `requestPath` for nodes before 0.3; nil for any other path.
+    ///
+    /// Those nodes match route words literally from the end of the path, so every later key part that is a
+    /// lowercase word has its first letter percent-encoded.
+    package static func firstForm(of path: String) -> String? {
+        guard path.hasPrefix(pathPrefix) else { return nil }
+        var segments = path.dropFirst(pathPrefix.count).split(
+            separator: "/", omittingEmptySubsequences: false)
+        let parts = segments[1].split(separator: ",", omittingEmptySubsequences: false).enumerated()
+        let escaped = parts.map { index, part -> Substring in
             guard index > 0, let first = part.utf8.first, part.utf8.allSatisfy({ 0x61...0x7A ~= $0 }) else {
-                return ActorKey.percentEncoded(part)
+                return part
             }
-            return "%" + String(first, radix: 16, uppercase: true) + part.dropFirst()
+            return "%\(String(first, radix: 16, uppercase: true))\(part.dropFirst())"
         }
-        return "/actors/\(kind)/" + parts.joined(separator: "/")
+        segments.replaceSubrange(1...1, with: escaped)
+        return "/actors/" + segments.joined(separator: "/")
     }
 }

@@ -25,7 +25,7 @@ package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
         case .unreachable(let node, let failure): "the node at \(node) did not respond: \(failure)"
         case .ended(let sentence): sentence
         case .refused(let error):
-            error.code == "unauthenticated"
+            error.is(.unauthenticated)
                 ? error.message.split(separator: ":")[0]
                     + "; provide a token with --access-token-file FILE or APUS_ACCESS_TOKEN"
                 : error.metadata["known"].map { "\(error.message); expected one of: \($0)" } ?? error.message
@@ -145,6 +145,9 @@ package struct NodeConnection: Sendable {
         contact.wasMade.store(true, ordering: .relaxed)
         if reply.isSuccess { return reply.body }
         if let refusal = try? JSONDecoder().decode(RefusalDocument.self, from: Data(reply.body)) {
+            if refusal.error.is(.routeNotFound), let older = ActorAddress.firstForm(of: path) {
+                return try await send(method, older, body, key: key, within: time)
+            }
             throw .refused(refusal.error)
         }
         throw .foreign(location, "\(path) returned status \(reply.status)")

@@ -1,0 +1,89 @@
+extension ActorError {
+    /// Identifies an error without comparing strings.
+    ///
+    /// ```swift
+    /// do { try await order.send(\.approval, true) } catch ActorError.Code.queueFull { … }
+    /// ```
+    public struct Code: Hashable, Sendable, CustomStringConvertible {
+        /// Whether the same request can succeed when it is sent again.
+        package enum Retry: Hashable, Sendable {
+            case never
+            /// When the application has made progress, for example by draining a queue.
+            case later
+            /// After a failover, a restart or a pause, so clients retry automatically.
+            case shortly
+            /// As `shortly`, with a delay for the `Retry-After` header.
+            case after(seconds: Int)
+        }
+
+        /// The subsystem that reports the error, or `user`.
+        public let group: String
+        /// The name within the group.
+        public let name: String
+        /// The HTTP status of a response with this error.
+        public let httpStatus: Int
+        /// What to do about the error, or nil for a code that is not in the catalogue.
+        public let remedy: String?
+        package let retry: Retry
+
+        /// Creates the code of an error that your actor throws, or looks up a code of another group.
+        public init(_ name: String, group: String = "user") {
+            self = Self.byName["\(group).\(name)"] ?? Self(unlisted: name, group: group)
+        }
+
+        init(_ fullName: String, _ httpStatus: Int, retry: Retry = .never, _ remedy: String) {
+            let parts = fullName.split(separator: ".").map(String.init)
+            (group, name) = (parts[0], parts[1])
+            (self.httpStatus, self.retry, self.remedy) = (httpStatus, retry, remedy)
+        }
+
+        /// Users and newer releases define codes that are not in the catalogue.
+        private init(unlisted name: String, group: String) {
+            let statuses = [
+                "user": 422, "node": 503, "internal": 500, "access": 409, "backup": 409, "cluster": 409,
+            ]
+            (self.group, self.name, remedy) = (group, name, nil)
+            (httpStatus, retry) = (statuses[group] ?? 400, group == "node" ? .shortly : .never)
+        }
+
+        private static let byName = Dictionary(all.map { ($0.description, $0) }) { first, _ in first }
+
+        /// Whether the same request can succeed later, without a change to the request or the deployment.
+        public var isRetryable: Bool { retry != .never }
+
+        /// The group and the name, such as `actor.not_found`.
+        public var description: String { "\(group).\(name)" }
+
+        /// Matches an `ActorError`, or a client's error that wraps one, in a `catch` clause or a `case`.
+        public static func ~= (code: Code, error: any Error) -> Bool {
+            (error as? ActorError ?? (error as? any ActorErrorWrapper)?.wrappedError)?.is(code) ?? false
+        }
+    }
+
+    /// Creates an error with a typed code.
+    public init(_ code: Code, _ message: String, metadata: [String: String] = [:]) {
+        self.init(code.name, message, group: code.group, metadata: metadata)
+    }
+
+    /// Returns whether the error has this code.
+    public func `is`(_ code: Code) -> Bool { group == code.group && self.code == code.name }
+
+    /// The catalogue's entry for the error's group and code.
+    public var typedCode: Code { Code(code, group: group) }
+
+    /// The status of the error over HTTP (RFC 9110).
+    public var httpStatus: Int { typedCode.httpStatus }
+
+    /// How long to wait before a retry, if waiting is the only remedy.
+    public var retryAfterSeconds: Int? {
+        if case .after(let seconds) = typedCode.retry { seconds } else { nil }
+    }
+
+    /// Whether the same request may succeed in a moment: after a failover, a restart or a pause.
+    package var mayPass: Bool { ![.never, .later].contains(typedCode.retry) }
+}
+
+/// An error that may carry an `ActorError`.
+package protocol ActorErrorWrapper: Error {
+    var wrappedError: ActorError? { get }
+}

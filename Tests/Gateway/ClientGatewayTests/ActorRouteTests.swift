@@ -1,0 +1,37 @@
+import ApusIdentifiers
+import ClientGateway
+import ClientProtocol
+import Testing
+
+@Suite("Paths below /v2/actors have one meaning")
+struct ActorRouteTests {
+    private func address(_ parts: String...) throws -> ActorAddress {
+        ActorAddress(kind: try ActorKind("note"), key: try ActorKey(parts))
+    }
+
+    private func route(_ path: String, _ method: String = "GET") throws -> HTTPRoute {
+        try HTTPRoute(method: method, uri: "/v2/actors/note/" + path)
+    }
+
+    @Test func theKeyIsOneSegmentWhateverItContains() throws {
+        #expect(try route("a,database") == .actor(address("a", "database"), .describe))
+        #expect(try route("a/database") == .actor(address("a"), .database(.describe)))
+        #expect(try route("a,events,tick") == .actor(address("a", "events", "tick"), .describe))
+        #expect(try route("a%2Cb,c%2Fd,") == .actor(address("a,b", "c/d", ""), .describe))
+        #expect(try route("") == .actor(address(""), .describe))
+        #expect(try route("/history") == .actor(address(""), .history))
+        #expect(try route("a/") == .actor(address("a"), .describe))
+    }
+
+    @Test func namesMayBeRouteWords() throws {
+        #expect(
+            try route("a/events/history") == .events(address("a"), "history", after: nil, unlessActor: nil))
+        #expect(try route("a/actions/await", "POST") == .actor(address("a"), .action("await")))
+    }
+
+    @Test(arguments: ["a/b", "a/history/b", "a/database/drop", "a/actions"])
+    func anUnknownRouteIsNotReadAsAKey(path: String) {
+        let refusal = #expect(throws: HTTPRoute.Refusal.self) { try route(path, "POST") }
+        #expect(refusal?.error.is(.routeNotFound) == true)
+    }
+}
