@@ -130,6 +130,7 @@ let package = Package(
         .library(name: "ApusNode", targets: ["ApusNode"]),
         .library(name: "ApusClient", targets: ["ApusClient"]),
         .library(name: "ApusHTTP", targets: ["ApusHTTP"]),
+        .library(name: "ApusModels", targets: ["ApusModels"]),
         .library(name: "ApusTesting", targets: ["ApusTesting"]),
         .executable(name: "apus", targets: ["ApusCommand"]),
         .executable(name: "apus-load", targets: ["apus-load"]),
@@ -241,6 +242,7 @@ let package = Package(
             [
                 "SQLValues", "DeclaredTypes", "WorkflowCore", "ScheduleCore", "AccessCore", "ClientProtocol",
             ]),
+        authoring("ApusModels", ["Apus", "ClientProtocol", "DeclaredTypes"]),
         client("ApusClient", ["Apus", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),
         host(
             "ApusHTTP", in: "API",

@@ -1,0 +1,40 @@
+/// One message of a conversation with a model.
+public struct ChatMessage: Hashable, Sendable, Codable {
+    /// The author of a message.
+    public enum Role: String, Hashable, Sendable, Codable {
+        case user
+        case assistant
+        /// The message contains the results of the preceding assistant message's tool calls.
+        case tool
+    }
+
+    public var role: Role
+    public var parts: [MessagePart]
+
+    public init(role: Role, parts: [MessagePart]) {
+        self.role = role
+        self.parts = parts
+    }
+
+    public static func user(_ text: String) -> Self { Self(role: .user, parts: [.text(text)]) }
+
+    public static func assistant(_ text: String) -> Self { Self(role: .assistant, parts: [.text(text)]) }
+
+    /// Creates a message with tool results. The results may also be spread over consecutive messages.
+    public static func tool(_ results: [ToolResult]) -> Self {
+        Self(role: .tool, parts: results.map(MessagePart.toolResult))
+    }
+
+    /// The concatenation of all text parts.
+    public var text: String {
+        parts.compactMap { if case .text(let text) = $0 { text } else { nil } }.joined()
+    }
+
+    public var toolCalls: [ToolCall] {
+        parts.compactMap { if case .toolCall(let call) = $0 { call } else { nil } }
+    }
+
+    public var toolResults: [ToolResult] {
+        parts.compactMap { if case .toolResult(let result) = $0 { result } else { nil } }
+    }
+}

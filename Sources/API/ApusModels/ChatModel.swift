@@ -1,0 +1,37 @@
+/// A language model that continues a conversation.
+///
+/// One call is one attempt: an implementation sends at most one request and never retries. The step that
+/// contains the call retries according to its policy and the advice of the ``ModelError``.
+public protocol ChatModel: Sendable {
+    /// Generates the next assistant message, and passes its pieces to `onDelta` as they arrive.
+    ///
+    /// The model waits for `onDelta` before it continues. An error from `onDelta` ends the call.
+    /// - Throws: ``ModelError``, or `CancellationError` if the task is cancelled.
+    func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse
+}
+
+/// A function that receives the pieces of a response in order.
+public typealias ModelDeltaHandler = (ModelDelta) async throws -> Void
+
+extension ChatModel {
+    /// Generates the next assistant message without observing its pieces.
+    public func respond(to request: ModelRequest) async throws -> ModelResponse {
+        try await respond(to: request) { _ in }
+    }
+}
+
+/// One piece of a response that is being generated.
+public enum ModelDelta: Hashable, Sendable {
+    /// More text. All text deltas together equal the text of the response.
+    case text(String)
+    /// More of the model's visible reasoning.
+    case reasoning(String)
+    /// The start of a tool call.
+    case toolCallStart(id: String, name: String)
+    /// More of the JSON arguments of a tool call that has started.
+    case toolCallArguments(id: String, text: String)
+    /// The running total for this call. Keep the latest value to count an attempt that fails.
+    case usage(TokenUsage)
+    /// The provider sent data without visible content, so the call is still making progress.
+    case keepAlive
+}

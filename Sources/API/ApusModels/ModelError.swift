@@ -1,0 +1,48 @@
+import Apus
+
+/// The failure of one model call, with advice on whether a step should retry it.
+public struct ModelError: RetryAdvising, Hashable, Sendable, CustomStringConvertible {
+    /// The class of a failure, independent of the provider.
+    public enum Code: String, Hashable, Sendable, Codable {
+        /// No connection was established, so the provider received no request.
+        case unreachable
+        /// The response was cut off or stalled before it was complete.
+        case interrupted
+        case rateLimited
+        /// The provider is overloaded or had an internal error.
+        case unavailable
+        /// The response violates the protocol or the output schema.
+        case invalidResponse
+        /// The conversation does not fit the model's context window. Not retried.
+        case contextTooLong
+        /// The account has no credit left. Not retried.
+        case quotaExceeded
+        /// The API key is missing, wrong or lacks a permission. Not retried.
+        case unauthorized
+        /// The provider rejected the request. Not retried.
+        case invalidRequest
+    }
+
+    public var code: Code
+    public var message: String
+    /// The HTTP status, if the provider responded with an error status.
+    public var status: Int?
+    public var retryAdvice: RetryAdvice
+
+    /// Creates an error. Without `retryAdvice`, the code determines whether the step retries.
+    public init(_ code: Code, _ message: String, status: Int? = nil, retryAdvice: RetryAdvice? = nil) {
+        self.code = code
+        self.message = message
+        self.status = status
+        switch code {
+        case .unreachable, .interrupted, .rateLimited, .unavailable, .invalidResponse:
+            self.retryAdvice = retryAdvice ?? .byPolicy
+        case .contextTooLong, .quotaExceeded, .unauthorized, .invalidRequest:
+            self.retryAdvice = retryAdvice ?? .never
+        }
+    }
+
+    public var description: String {
+        "the model call failed (\(code.rawValue)\(status.map { ", status \($0)" } ?? "")): \(message)"
+    }
+}

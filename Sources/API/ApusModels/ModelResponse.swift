@@ -1,0 +1,69 @@
+/// The result of one model call.
+public struct ModelResponse: Hashable, Sendable, Codable {
+    /// The reason that the model stopped generating.
+    public enum FinishReason: String, Hashable, Sendable, Codable {
+        case stop
+        /// The message contains tool calls.
+        case toolCalls
+        /// The output limit or the context window cut the message short.
+        case length
+        /// The model refused, or the provider withheld content.
+        case contentFilter
+        /// A reason that this version does not know.
+        case other
+    }
+
+    /// The assistant message. Send it back unchanged in later requests.
+    public var message: ChatMessage
+    public var finishReason: FinishReason
+    /// The tokens of this call, or zero if the provider reported none.
+    public var usage: TokenUsage
+
+    public init(message: ChatMessage, finishReason: FinishReason, usage: TokenUsage = TokenUsage()) {
+        self.message = message
+        self.finishReason = finishReason
+        self.usage = usage
+    }
+
+    /// Decodes the text of a response to a request that had an output schema.
+    /// - Throws: ``ModelError``, which is retryable unless the model was cut short or refused.
+    public func output<Value>(_ schema: TypedSchema<Value>) throws(ModelError) -> Value {
+        do { return try schema.decode(message.text) } catch {
+            switch finishReason {
+            case .length:
+                throw ModelError(.invalidRequest, "the output was cut short; raise outputTokensMax")
+            case .contentFilter:
+                throw ModelError(.invalidRequest, "the model refused: \(message.text.prefix(500))")
+            default:
+                throw ModelError(.invalidResponse, "the output is not a valid \(Value.self): \(error)")
+            }
+        }
+    }
+}
+
+/// The number of tokens that model calls consumed.
+public struct TokenUsage: Hashable, Sendable, Codable {
+    /// All input tokens, including those that were read from or written to the provider's cache.
+    public var inputTokens: Int
+    /// All output tokens, including reasoning.
+    public var outputTokens: Int
+    /// The part of ``inputTokens`` that was read from the provider's cache.
+    public var cachedInputTokens: Int
+
+    public init(inputTokens: Int = 0, outputTokens: Int = 0, cachedInputTokens: Int = 0) {
+        self.inputTokens = inputTokens
+        self.outputTokens = outputTokens
+        self.cachedInputTokens = cachedInputTokens
+    }
+
+    public var totalTokens: Int { inputTokens + outputTokens }
+
+    public static func + (left: Self, right: Self) -> Self {
+        TokenUsage(
+            inputTokens: left.inputTokens + right.inputTokens,
+            outputTokens: left.outputTokens + right.outputTokens,
+            cachedInputTokens: left.cachedInputTokens + right.cachedInputTokens)
+    }
+
+    public static func += (left: inout Self, right: Self) { left = left + right }
+}

@@ -1,0 +1,133 @@
+import ClientProtocol
+
+/// A valid JSON value that keeps its exact bytes, including member order, escapes and number spelling.
+///
+/// ```swift
+/// let schema: RawJSON = ["type": "object", "properties": ["city": ["type": "string"]]]
+/// schema["properties"]?["city"]?["type"]?.string    // "string"
+/// ```
+///
+/// `Codable` stores the value as a string, so that no encoder can change its bytes.
+public struct RawJSON: Hashable, Sendable, CustomStringConvertible {
+    public let bytes: [UInt8]
+
+    private init(trusted bytes: [UInt8]) { self.bytes = bytes }
+
+    /// Returns `nil` unless the bytes are exactly one JSON value, nested at most 64 levels deep.
+    public init?(bytes: [UInt8]) {
+        guard let place = try? JSONScanner.validate(bytes.span) else { return nil }
+        self.bytes = place.count == bytes.count ? bytes : Array(bytes[place])
+    }
+
+    /// Returns `nil` unless the text is exactly one JSON value.
+    public init?(parsing text: String) { self.init(bytes: Array(text.utf8)) }
+
+    /// The JSON text.
+    public var description: String { String(decoding: bytes, as: UTF8.self) }
+
+    // MARK: Writing
+
+    public static let null = RawJSON(trusted: Array("null".utf8))
+
+    public static func string(_ text: String) -> Self {
+        var bytes: [UInt8] = []
+        JSONWriter.append(string: text, to: &bytes)
+        return Self(trusted: bytes)
+    }
+
+    public static func integer(_ value: Int) -> Self { Self(trusted: Array(String(value).utf8)) }
+
+    /// Returns `null` for infinity and NaN, which JSON cannot represent.
+    public static func number(_ value: Double) -> Self {
+        value.isFinite ? Self(trusted: Array(String(value).utf8)) : .null
+    }
+
+    public static func boolean(_ value: Bool) -> Self { Self(trusted: Array(String(value).utf8)) }
+
+    public static func array(_ elements: [RawJSON]) -> Self {
+        var bytes = [UInt8(ascii: "[")]
+        for element in elements {
+            if bytes.count > 1 { bytes.append(UInt8(ascii: ",")) }
+            bytes += element.bytes
+        }
+        bytes.append(UInt8(ascii: "]"))
+        return Self(trusted: bytes)
+    }
+
+    /// Creates an object with the members in this order, and omits those whose value is `nil`.
+    public static func object(_ members: [(name: String, value: RawJSON?)]) -> Self {
+        var bytes = [UInt8(ascii: "{")]
+        for case (let name, let value?) in members {
+            if bytes.count > 1 { bytes.append(UInt8(ascii: ",")) }
+            JSONWriter.append(string: name, to: &bytes)
+            bytes.append(UInt8(ascii: ":"))
+            bytes += value.bytes
+        }
+        bytes.append(UInt8(ascii: "}"))
+        return Self(trusted: bytes)
+    }
+
+    // MARK: Reading
+
+    public var isNull: Bool { bytes[0] == UInt8(ascii: "n") }
+
+    public var isObject: Bool { bytes[0] == UInt8(ascii: "{") }
+
+    /// The text of a string, or `nil` for any other value and for a string with an unpaired surrogate.
+    public var string: String? { JSONSlice(place: bytes.indices).string(in: bytes.span) }
+
+    /// The value of a whole number that is written without a fraction or exponent.
+    public var integer: Int? { bytes.count <= 20 ? Int(description) : nil }
+
+    public var boolean: Bool? { JSONSlice(place: bytes.indices).boolean(in: bytes.span) }
+
+    /// The elements of an array.
+    public var elements: [RawJSON]? {
+        (try? JSONScanner.elements(bytes.span, in: bytes.indices))?.map(part)
+    }
+
+    /// The members of an object in their original order, or `nil` if a name occurs twice.
+    public var members: [(name: String, value: RawJSON)]? {
+        (try? JSONSlice.members(of: bytes.span))?
+            .sorted { $0.value.place.lowerBound < $1.value.place.lowerBound }
+            .map { ($0.key, part($0.value.place)) }
+    }
+
+    /// Returns a member of an object, or `nil` if the member is absent or `null`.
+    /// - Complexity: Linear in the size of the object.
+    public subscript(name: String) -> RawJSON? {
+        guard let slice = (try? JSONSlice.members(of: bytes.span))?[name] else { return nil }
+        return slice.isNull(in: bytes.span) ? nil : part(slice.place)
+    }
+
+    private func part(_ place: Range<Int>) -> RawJSON { RawJSON(trusted: Array(bytes[place])) }
+}
+
+extension RawJSON: ExpressibleByStringInterpolation, ExpressibleByIntegerLiteral, ExpressibleByFloatLiteral,
+    ExpressibleByBooleanLiteral, ExpressibleByArrayLiteral, ExpressibleByDictionaryLiteral
+{
+    /// Creates a JSON string. To parse JSON text, use ``init(parsing:)``.
+    public init(stringLiteral value: String) { self = .string(value) }
+    public init(integerLiteral value: Int) { self = .integer(value) }
+    public init(floatLiteral value: Double) { self = .number(value) }
+    public init(booleanLiteral value: Bool) { self = .boolean(value) }
+    public init(arrayLiteral elements: RawJSON...) { self = .array(elements) }
+    /// Creates an object, and omits the members whose value is `nil`.
+    public init(dictionaryLiteral elements: (String, RawJSON?)...) { self = .object(elements) }
+}
+
+extension RawJSON: Codable {
+    public init(from decoder: any Decoder) throws {
+        let container = try decoder.singleValueContainer()
+        guard let json = RawJSON(parsing: try container.decode(String.self)) else {
+            throw DecodingError.dataCorruptedError(
+                in: container, debugDescription: "the string does not contain valid JSON")
+        }
+        self = json
+    }
+
+    public func encode(to encoder: any Encoder) throws {
+        var container = encoder.singleValueContainer()
+        try container.encode(description)
+    }
+}
