@@ -174,10 +174,11 @@ let package = Package(
         core("MailboxCore", in: "Actors", [deque]),
         inC("CApusGuests", in: "Actors"),
         core("ScheduleCore", in: "Actors", ["TimeZones"]),
+        core("StreamCore", in: "Actors", ["ClientProtocol"]),
         host(
             "ActorHost", in: "Actors",
             [
-                "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "ScheduleCore",
+                "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "ScheduleCore", "StreamCore",
                 "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CApusAllocator",
                 "CApusGuests",
                 "TimeZones", deque, heap, logging,
@@ -240,7 +241,8 @@ let package = Package(
         authoring(
             "Apus",
             [
-                "SQLValues", "DeclaredTypes", "WorkflowCore", "ScheduleCore", "AccessCore", "ClientProtocol",
+                "SQLValues", "DeclaredTypes", "WorkflowCore", "ScheduleCore", "StreamCore", "AccessCore",
+                "ClientProtocol",
             ]),
         authoring("ApusModels", ["Apus", "ClientProtocol", "DeclaredTypes"]),
         client("ApusClient", ["Apus", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),

@@ -2,6 +2,7 @@ import ApusIdentifiers
 import ClientProtocol
 import DeclaredTypes
 import SQLValues
+import StreamCore
 import Synchronization
 import TimeAndChance
 import WorkflowCore
@@ -241,7 +242,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     func validate(input: [UInt8], of action: String) throws(ActorError) { try validators[action]?(input) }
 
     func makeInstance(key: ActorKey, database: any DatabaseSource) -> any ActorInstance {
-        TypedInstance(self, key: key, database: database)
+        TypedInstance(self, key: key, database: database, streams: NoStreams())
     }
 }
 
@@ -276,7 +277,8 @@ extension ActorQuery: ErasedAction {
     var performer: KindDefinition<Definition>.Performer {
         { instance, _, now, _ in
             let view = ActorView<Definition>(
-                state: instance.state, key: instance.key, now: now, db: Database(instance.database, .read))
+                state: instance.state, key: instance.key, now: now, db: Database(instance.database, .read),
+                streams: instance.streams)
             return (try PayloadCoding.encode(try body(view)), nil)
         }
     }
@@ -296,13 +298,18 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     private let kind: KindDefinition<Definition>
     let key: ActorKey
     let database: any DatabaseSource
+    let streams: any StreamSource
     /// Guarded because `workflow.state` may be read on whatever thread the user's code runs.
     private let live: Mutex<Live>
 
-    init(_ kind: KindDefinition<Definition>, key: ActorKey, database: any DatabaseSource) {
+    init(
+        _ kind: KindDefinition<Definition>, key: ActorKey, database: any DatabaseSource,
+        streams: any StreamSource
+    ) {
         self.kind = kind
         self.key = key
         self.database = database
+        self.streams = streams
         live = Mutex(Live(state: Definition.State(), encoded: []))
     }
 
@@ -379,7 +386,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         let before = live.withLock { $0 }
         var turn = Turn<Definition>(
             state: before.state, key: key, now: now, db: Database(database, .write), scheduledAt: scheduledAt,
-            scheduleNumber: before.scheduleNumber)
+            scheduleNumber: before.scheduleNumber, streams: streams)
         let result = try body(&turn)
         if turn.destroys { try kind.definition.onDestroy(&turn) }
         if let failure = turn.encodingFailure { throw failure }
@@ -388,6 +395,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         effects.messages = turn.messages
         effects.posts = turn.posts
         effects.schedules = turn.schedules
+        effects.streams = turn.streamChanges
         effects.destroys = turn.destroys
         // The state of an actor that ends is kept nowhere, so it need not be fit for that.
         if !turn.destroys { effects.state = try keep(turn.state, after: before) }

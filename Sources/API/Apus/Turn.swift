@@ -1,5 +1,6 @@
 import ApusIdentifiers
 import ClientProtocol
+import StreamCore
 import TimeAndChance
 
 /// A transaction on one actor. Its changes commit together, exactly once, or not at all.
@@ -28,6 +29,8 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     var messages: [OutgoingMessage] = []
     var posts: [OutgoingPost] = []
     var schedules: [ScheduleChange] = []
+    let streams: any StreamSource
+    var streamChanges: [StreamChange] = []
     /// Of the last schedule that this life of the actor has made a name for.
     var scheduleNumber: UInt64
     var destroys = false
@@ -36,7 +39,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
 
     init(
         state: Definition.State, key: ActorKey, now: Timestamp, db: Database, scheduledAt: Timestamp?,
-        scheduleNumber: UInt64
+        scheduleNumber: UInt64, streams: any StreamSource
     ) {
         self.state = state
         self.key = key
@@ -44,6 +47,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
         self.db = db
         self.scheduledAt = scheduledAt
         self.scheduleNumber = scheduleNumber
+        self.streams = streams
     }
 
     /// Sends an event to its subscribers after the turn commits.
@@ -120,6 +124,7 @@ public struct ActorView<Definition: DurableActor>: Sendable {
     public let now: Timestamp
     /// The actor's SQLite database, for reading.
     public let db: Database
+    let streams: any StreamSource
 }
 
 /// A message that a turn puts into a queue.
@@ -148,11 +153,12 @@ package struct TurnEffects: Sendable {
     package var messages: [OutgoingMessage] = []
     package var posts: [OutgoingPost] = []
     package var schedules: [ScheduleChange] = []
+    package var streams: [StreamChange] = []
     package var destroys = false
     package init() {}
 
     package var isEmpty: Bool {
         state == nil && broadcasts.isEmpty && messages.isEmpty && posts.isEmpty && schedules.isEmpty
-            && !destroys
+            && streams.isEmpty && !destroys
     }
 }

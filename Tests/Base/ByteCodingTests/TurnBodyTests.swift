@@ -85,8 +85,8 @@ struct TurnBodyTests {
         #expect(throws: WireError.unknown(what: "actor field", value: 4)) {
             try TurnBody.decode([0, 2, 4, 0])
         }
-        #expect(throws: WireError.unknown(what: "item space", value: 14)) {
-            try TurnBody.decode([0, 5, 14, 0])
+        #expect(throws: WireError.unknown(what: "item space", value: 15)) {
+            try TurnBody.decode([0, 5, 15, 0])
         }
         for (index, space) in ItemSpace.allCases.enumerated() {
             let bytes: [UInt8] = [0, 5, UInt8(index + 1), 1, 9]

@@ -77,6 +77,7 @@ struct RecordAdmission {
     /// Whether the operation deletes from an item space that the actor cannot have used.
     private func isRedundant(_ operation: TurnOperation) -> Bool {
         switch operation {
+        case .deleteRange(.stream, _, _): version < .v3
         case .delete(let space, _), .deleteRange(let space, _, _):
             [.page, .stateEdit, .schedule].contains(space) && !allows(.storage)
         default: false
@@ -95,6 +96,7 @@ struct RecordAdmission {
         case .put(.history, _, let value): return format(value, v1: 5, v2: 8)
         case .put(.message, _, let value): return format(value, v1: 2, v2: 2)
         case .put(.schedule, _, let value): return (value.first == 1 ? .v2 : .v3, .storage)
+        case .put(.stream, _, _): return (.v3, .storage)
         case .changeDatabase, .put(.page, _, _), .put(.stateEdit, _, _): return (.v2, .storage)
         case .put(.outbox, _, let value) where value.first == 1:
             guard case .call(let action, _)? = try? ActorMessage.decode(value).content else { return nil }
@@ -124,6 +126,7 @@ extension TurnOperation {
     fileprivate var subject: String {
         switch self {
         case .changeDatabase, .put(.page, _, _): "writing to the actor's database"
+        case .put(.stream, _, _): "writing to a stream"
         case .put(.schedule, _, _): "setting a schedule"
         case .put(.history, _, _): "recording this workflow operation"
         case .put(.deduplication, _, _): "storing the response"

@@ -40,6 +40,8 @@ public enum ItemSpace: UInt8, CaseIterable, Sendable {
     case stateEdit = 12
     /// Actions that come by themselves, and what came of them (`ScheduleBook`).
     case schedule = 13
+    /// The headers and events of durable streams (`StreamHeader`).
+    case stream = 14
 
     /// Whether its items belong to the partition itself (`TurnOperation.ofPartition`), not to an actor.
     public var isOfPartition: Bool { self == .outbox || self == .inbox || self == .call }

@@ -1,0 +1,146 @@
+import ClientProtocol
+import StreamCore
+import TimeAndChance
+
+/// A named sequence of values that an actor stores, and that readers follow and resume.
+///
+/// Steps emit values while they run, and turns append values atomically with their other changes. A stream
+/// needs no declaration: the first write creates it.
+///
+/// ```swift
+/// static let story = DurableStream<String>("story")
+///
+/// // In `run`:
+/// try await workflow.step("write") { attempt in
+///     for try await word in model.words() { try await attempt.emit(word, to: Self.story) }
+/// }
+/// ```
+public struct DurableStream<Value: Codable & Sendable>: Sendable {
+    package let settings: StreamSettings
+
+    /// The name, which is unique within an actor.
+    public var name: String { settings.name }
+
+    /// Describes a stream.
+    /// - Parameters:
+    ///   - name: The name, of 1 to 128 bytes.
+    ///   - bytesMax: The size, up to 64 MiB, above which the oldest events are deleted.
+    ///   - retention: How long the events are kept after the stream has ended.
+    public init(_ name: String, bytesMax: Int = 8 << 20, retention: Duration = .hours(1)) {
+        settings = StreamSettings(
+            name: name, bytesMax: min(max(1, bytesMax), StreamBook.streamBytesMax),
+            retentionMicros: UInt64(clamping: retention.wholeMicroseconds))
+    }
+}
+
+/// An actor's streams, as the host provides them to turns and queries on any thread.
+package protocol StreamSource: AnyObject, Sendable {
+    /// The current streams, and a function that reads their older events from the state store.
+    func snapshot() -> (book: StreamBook, fetch: StreamLog.Fetch)
+}
+
+extension StreamSource {
+    fileprivate func read<Value>(
+        _ stream: DurableStream<Value>, after offset: StreamOffset?, applying changes: [StreamChange] = [],
+        at now: Timestamp
+    ) throws -> StreamContents<Value> {
+        var (book, fetch) = snapshot()
+        try book.apply(changes, at: now.rawValue)
+        guard let log = book.streams[stream.name] else {
+            guard offset == nil else { throw ActorError.unknownOffset(in: stream.name) }
+            return StreamContents()
+        }
+        let contents = try log.contents(after: offset, fetch)
+        let events = try contents.events.map { try $0.map { try PayloadCoding.decode(Value.self, from: $0) } }
+        return StreamContents(events: events, isTruncated: contents.isTruncated)
+    }
+}
+
+extension Turn {
+    /// Creates a stream, or starts a stream that has ended afresh. Does nothing if the stream is open.
+    public mutating func open<Value>(_ stream: DurableStream<Value>) {
+        streamChanges.append(.open(stream.settings))
+    }
+
+    /// Appends a value to a stream when the turn commits.
+    ///
+    /// The turn fails with `stream.ended` if the stream was finished and has not been opened again.
+    public mutating func append<Value>(_ value: Value, to stream: DurableStream<Value>) {
+        do {
+            streamChanges.append(.append(stream.settings, try PayloadCoding.encode(value)))
+        } catch { encodingFailure = error }
+    }
+
+    /// Ends a stream when the turn commits. Does nothing if the stream has already ended.
+    ///
+    /// Running attempts that have written to the stream are abandoned, and later calls of
+    /// ``StepAttempt/emit(_:to:)`` throw. In the `commit:` closure of a step, that step's attempt counts as
+    /// completed.
+    public mutating func finish<Value>(_ stream: DurableStream<Value>, _ end: StreamEnd = .finished) {
+        streamChanges.append(.finish(stream.settings, end))
+    }
+
+    /// Returns the events of a stream, including this turn's changes and everything that a reader has seen.
+    /// - Parameters:
+    ///   - stream: The stream. A stream that does not exist has no events.
+    ///   - offset: The offset after which to start, or `nil` for the beginning.
+    /// - Throws: `stream.expired` if the offset does not belong to the stream, or a `DecodingError`.
+    public func read<Value>(
+        _ stream: DurableStream<Value>, after offset: StreamOffset? = nil
+    ) throws -> StreamContents<Value> {
+        try streams.read(stream, after: offset, applying: streamChanges, at: now)
+    }
+
+    /// Returns the offset of a stream's last event, including this turn's changes, or `nil` if the stream
+    /// does not exist.
+    public func offset<Value>(of stream: DurableStream<Value>) throws -> StreamOffset? {
+        var book = streams.snapshot().book
+        try book.apply(streamChanges, at: now.rawValue)
+        return book.streams[stream.name]?.header.last
+    }
+}
+
+extension ActorView {
+    /// Returns the events of a stream, from its beginning or after an offset.
+    /// - Throws: `stream.expired` if the offset does not belong to the stream, or a `DecodingError`.
+    public func read<Value>(
+        _ stream: DurableStream<Value>, after offset: StreamOffset? = nil
+    ) throws -> StreamContents<Value> {
+        try streams.read(stream, after: offset, at: now)
+    }
+
+    /// Returns the offset of a stream's last event, or `nil` if the stream does not exist.
+    public func offset<Value>(of stream: DurableStream<Value>) -> StreamOffset? {
+        streams.snapshot().book.streams[stream.name]?.header.last
+    }
+}
+
+extension StepAttempt {
+    /// Appends a value to a stream, marked with this attempt, and restarts the step's timeout.
+    ///
+    /// The call does not wait for the value to commit, unless storage has fallen behind. Readers receive the
+    /// value after its commit, and are notified if the attempt is abandoned.
+    /// - Throws: `CancellationError` if the attempt no longer runs, or ``Unretryable`` if the stream was
+    ///   finished or the value exceeds 256 KiB.
+    public func emit<Value>(_ value: Value, to stream: DurableStream<Value>) async throws {
+        throw Unretryable("the step cannot write to stream \"\(stream.name)\"")
+    }
+}
+
+extension ActionContext {
+    /// Follows one of this actor's streams until its final event.
+    /// - Parameters:
+    ///   - stream: The stream.
+    ///   - position: Where to start.
+    ///   - waits: Whether to wait for a stream that does not exist yet, instead of throwing
+    ///     `stream.not_found`.
+    public func read<Value>(
+        _ stream: DurableStream<Value>, from position: StreamPosition = .beginning, waits: Bool = true
+    ) -> StreamEvents<Value> {
+        StreamEvents { { throw ActorError.streamNotFound(stream.name) } }
+    }
+}
+
+final class NoStreams: StreamSource {
+    func snapshot() -> (book: StreamBook, fetch: StreamLog.Fetch) { (StreamBook(seed: 0), { _, _ in [] }) }
+}

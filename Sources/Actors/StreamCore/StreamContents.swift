@@ -1,0 +1,63 @@
+/// The events that a durable stream contains at one moment.
+public struct StreamContents<Value: Sendable>: Sendable {
+    /// The values that one attempt of a step emitted.
+    public struct Attempt: Sendable {
+        public enum Outcome: Hashable, Sendable {
+            case running
+            case completed
+            case abandoned(StreamAbandonment)
+        }
+
+        /// The identifier of the attempt in the stream's events.
+        public var id: Int
+        /// The step's path in its run.
+        public var step: String
+        /// The number of the attempt within its step, starting at 1.
+        public var number: Int
+        public var values: [Value] = []
+        public var outcome = Outcome.running
+    }
+
+    public var events: [StreamEvent<Value>]
+    /// Whether some of the requested events are missing because the stream no longer retains them.
+    public var isTruncated: Bool
+
+    /// Creates contents from events that you collected from a reader.
+    public init(events: [StreamEvent<Value>] = [], isTruncated: Bool = false) {
+        self.events = events
+        self.isTruncated = isTruncated
+    }
+
+    /// All values in order, except the values of abandoned attempts.
+    public var values: [Value] {
+        var abandoned: Set<Int> = []
+        for case .abandoned(let attempt, _) in events.lazy.map(\.kind) { abandoned.insert(attempt) }
+        return events.compactMap { event in
+            guard case .value(let value, let attempt) = event.kind else { return nil }
+            return attempt.map(abandoned.contains) == true ? nil : value
+        }
+    }
+
+    /// The attempts that started within these events, oldest first, including abandoned attempts.
+    public var attempts: [Attempt] {
+        var attempts: [Attempt] = []
+        var indices: [Int: Int] = [:]
+        for event in events {
+            switch event.kind {
+            case .started(let id, let step, let number):
+                indices[id] = attempts.count
+                attempts.append(Attempt(id: id, step: step, number: number))
+            case .value(let value, let id?):
+                if let index = indices[id] { attempts[index].values.append(value) }
+            case .completed(let id): if let index = indices[id] { attempts[index].outcome = .completed }
+            case .abandoned(let id, let reason):
+                if let index = indices[id] { attempts[index].outcome = .abandoned(reason) }
+            case .value, .end: break
+            }
+        }
+        return attempts
+    }
+
+    /// The outcome of the stream, or `nil` if it is still open.
+    public var end: StreamEnd? { if case .end(let end)? = events.last?.kind { end } else { nil } }
+}
