@@ -61,7 +61,7 @@ struct LimitPageTests {
             Limit("One message", bytes: rules.messageBytesMax, "Queue(messageBytesMax:)"),
             Limit("Highest message priority", Int(MessageOptions.priorityMax)),
             Limit("Deduplication key of a message", bytes: MessageOptions.keyBytesMax),
-            Limit("Messages sent by one turn", LiveActor.messagesPerRecordMax),
+            Limit("Messages sent by one turn", QueuePart.messagesPerRecordMax),
             Limit("One message or call input to another actor", bytes: ActorMessage.payloadBytesMax),
             Limit("Pending messages from one partition to another", OutboxCore.countMax),
             Limit("Total size of those pending messages", bytes: OutboxCore.bytesMax),
@@ -96,7 +96,7 @@ struct LimitPageTests {
         [
             Limit("Schedules per actor", ScheduleBook.schedulesMax),
             Limit("Schedule name", bytes: Schedule.nameBytesMax),
-            Limit("Input of a scheduled action", bytes: LiveActor.scheduleBytesMax),
+            Limit("Input of a scheduled action", bytes: SchedulePart.inputBytesMax),
             Limit("Shortest interval", ScheduleRule.intervalMin),
             Limit("Past firings kept per actor", ScheduleBook.firingsMax),
             Limit("Output kept with a firing", bytes: Firing.outputBytesMax),

@@ -11,17 +11,19 @@ final class StagingDriver {
     /// The driver writes one batch while the state store applies the previous one.
     private static let recordsPerBatch = 4
 
-    private let actor: LiveActor
+    private let database: DatabasePart
+    private let host: any DatabaseHost
     private let pagesPerRecord: Int
     private let done: (_ failure: (any Error)?) -> Void
 
     /// - Parameter done: called when the turn has ended. After a failure the database must not be used until
     ///   another driver has recovered it.
-    init(for actor: LiveActor, done: @escaping (_ failure: (any Error)?) -> Void) {
-        self.actor = actor
-        self.done = done
-        pagesPerRecord = actor.shard.settings.stagedPagesPerRecord
-        actor.beginTurnWithoutThread(.hook("a large database change"))
+    init(
+        _ database: DatabasePart, _ host: any DatabaseHost, done: @escaping (_ failure: (any Error)?) -> Void
+    ) {
+        (self.database, self.host, self.done) = (database, host, done)
+        pagesPerRecord = host.settings.stagedPagesPerRecord
+        host.beginTurnWithoutThread(.hook("a large database change"))
     }
 
     /// - Parameter commit: must put the operations into one record, or handle the error that left the
@@ -36,14 +38,14 @@ final class StagingDriver {
 
     /// Completes a committed change, or removes an uncommitted one.
     func recover() {
-        whenApplied(actor.lastPosition) { [self] in
+        host.whenApplied(host.lastPosition) { [self] in
             do {
-                guard let marker = try actor.pages.stagingMarker() else { return finish(nil) }
+                guard let marker = try database.pages.stagingMarker() else { return finish(nil) }
                 var cleanup = StagingCleanup(marker)
-                let (pages, pagesPerRecord) = (actor.pages, pagesPerRecord)
+                let (pages, pagesPerRecord) = (database.pages, pagesPerRecord)
                 let next = { try cleanup.nextRecord(pagesMax: pagesPerRecord, read: pages.items) }
                 writeRecords(from: next) { [self] failure in
-                    whenApplied(actor.lastPosition) { [self] in finish(failure) }
+                    host.whenApplied(host.lastPosition) { [self] in finish(failure) }
                 }
             } catch { finish(error) }
         }
@@ -51,39 +53,25 @@ final class StagingDriver {
 
     private func finish(_ failure: (any Error)?) {
         if let failure {
-            actor.shard.logger.error("cannot finish a database change of \(actor.address): \(failure)")
+            host.logger.error("cannot finish a database change of \(host.address): \(failure)")
         }
-        actor.database.reload()
-        actor.touch()
-        actor.endTurnWithoutThread { done(failure) }
+        database.connection.reload()
+        host.touch()
+        host.endTurnWithoutThread { done(failure) }
     }
 
     private func writeRecords(
         from next: @escaping () throws -> [TurnOperation]?, then: @escaping ((any Error)?) -> Void
     ) {
-        let previousBatch = actor.lastPosition
+        let previousBatch = host.lastPosition
         for _ in 0..<Self.recordsPerBatch {
             do {
                 guard let operations = try next() else { return then(nil) }
-                try actor.append(operations, of: actor.id, wake: actor.commit.wake)
+                try host.append(operations)
             } catch { return then(error) }
         }
-        actor.whenCommitted { [self] in
-            whenApplied(previousBatch) { [self] in writeRecords(from: next, then: then) }
-        }
-    }
-
-    /// Continues in a later round of the shard, once the state store has applied the position.
-    private func whenApplied(_ position: LogPosition, _ body: @escaping () -> Void) {
-        let shard = actor.shard
-        // Used on the shard only, like the actor.
-        nonisolated(unsafe) let (driver, body) = (self, body)
-        shard.executor.postToNextRound {
-            let actor = driver.actor
-            guard actor.phase != .lost, shard.live[actor.address] === actor, !shard.isStopping else { return }
-            guard shard.store.appliedPosition(of: actor.partition) < position else { return body() }
-            actor.log.awaitingApply.append { driver.whenApplied(position, body) }
-            actor.whenCommitted { shard.appliedWanted.insert(actor.partition) }
+        host.whenCommitted { [self] in
+            host.whenApplied(previousBatch) { [self] in writeRecords(from: next, then: then) }
         }
     }
 }

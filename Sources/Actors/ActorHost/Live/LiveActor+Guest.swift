@@ -85,17 +85,6 @@ extension LiveActor {
             if phase == .awake { shard.revive(takeParkedRequests(), of: address) }
         }
     }
-
-    /// What may be kept of an error. What it says of itself is users' code.
-    func failureRecord(of error: any Error) -> FailureRecord {
-        let isBuiltIn = error is StepFailure || error is ActorError || error is CancellationError
-        var failure =
-            isBuiltIn
-            ? FailureRecord(describing: error) : enter(.value) { FailureRecord(describing: error) }
-        // Format version 1 stores only the type and the message of an error.
-        if !admission.allows(.runs) { failure.value = nil }
-        return failure
-    }
 }
 
 extension LiveActor: Guest {

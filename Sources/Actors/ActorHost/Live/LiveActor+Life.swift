@@ -21,7 +21,7 @@ extension LiveActor {
         instance = enter(.state) { kind.makeInstance(key: address.key, database: database) }
         let inputBytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
         var (_, turn) = try performTurn(.hook("onCreate"), others: inputBytes) {
-            if !kind.migrations.isEmpty { try DatabaseMigrator(actor: self).migrateNewActor() }
+            try parts.database.migrateNewActor(self)
             return ((), try instance.create(input: input, now: time))
         }
         let made = turn.operations.byteCount + turn.posts.reduce(inputBytes) { $0 + message($1).byteCount }
@@ -30,7 +30,8 @@ extension LiveActor {
         }
         turn.operations += waking.operations
         turn.broadcasts += waking.broadcasts
-        let posts = try checked(turn.posts + waking.posts)
+        let posts = turn.posts + waking.posts
+        try parts.outbox.check(posts, self)
         guard !turn.destroys, !waking.destroys else {
             throw ActorError("destroyed", "actor \(address) destroyed itself during creation", group: "actor")
         }
@@ -68,7 +69,7 @@ extension LiveActor {
         guard let tombstone else { return ([creation], []) }
         let inherited = tombstone.memory.inheritance(
             bytesMax: Tombstone.inheritedBytesMax, Tombstone.surviving)
-        deduplication = inherited.core
+        parts.deduplication.inherit(inherited.core)
         // Only the number of client sessions has no limit. Their entries come last.
         let changes = inherited.changes.map(TurnOperation.init)
         var bytes = 0
@@ -98,23 +99,18 @@ extension LiveActor {
             // process.
             record([]) { [self] in whenFree { if self.code.task == nil { self.startRun() } } }
         }
-        ScheduleReview.correct(self)
+        if !isParked { parts.schedules.followZoneRules(self) }
         performWakeHook()
         if run.record.status.hasEnded || run.isClosed { arm() } else if !crashed { startRun() }
     }
 
     func performWakeHook() {
-        do {
-            let earlier = schedules.schedules
-            var (_, turn) = try performTurn(.hook("onWake")) { ((), try instance.wake(now: now)) }
-            if turn.hasSchedules {
-                turn.operations += schedules.keepTimes(of: earlier, at: now).map(TurnOperation.init)
+        let turn = parts.schedules.keepingDueTimes(self) {
+            turns.performHook("onWake", failed: { awaitUpgrade(after: $0) { $0.repeatsWakeHook = true } }) {
+                try instance.wake(now: now)
             }
-            if !turn.isEmpty { record(turn) {} }
-        } catch {
-            shard.logger.error("onWake of \(address) failed: \(error)")
-            awaitUpgrade(after: error) { $0.repeatsWakeHook = true }
         }
+        if let turn, !turn.isEmpty { record(turn) {} }
     }
 
     // MARK: Hibernation
@@ -127,8 +123,8 @@ extension LiveActor {
 
     /// Whether nothing happens but waiting.
     var isQuiet: Bool {
-        phase == .awake && turn == nil && actions.isEmpty && waiters.isEmpty && (isRunEnded || run.isWaiting)
-            && log.isCommitted && !readsRequests && !database.isTransferring(at: now)
+        phase == .awake && turn == nil && waiters.isEmpty && (isRunEnded || run.isWaiting)
+            && log.isCommitted && !parts.isBusy(at: now)
     }
 
     /// Whether something runs that a change of owner would cut off.
@@ -143,11 +139,8 @@ extension LiveActor {
 
     /// Records how the run waits and leaves memory (A5, W35).
     func hibernate() {
-        do {
-            let (_, turn) = try performTurn(.hook("onSleep")) { ((), try instance.sleep(now: now)) }
-            if !turn.isEmpty { record(turn) {} }
-        } catch {
-            shard.logger.error("onSleep of \(address) failed: \(error)")
+        if let turn = turns.performHook("onSleep", { try instance.sleep(now: now) }), !turn.isEmpty {
+            record(turn) {}
         }
         // It may have ended itself.
         guard phase == .awake else { return }
@@ -171,15 +164,10 @@ extension LiveActor {
     /// here, and belongs to whoever owns the partition next. Nothing more is recorded or told.
     func lose() {
         phase = .lost
-        database.cancelBulk()
         for request in takeParkedRequests() { request.reply(.failure(.notOwner)) }
         for body in takeParkedMessages() { body() }
         closeRun()
-        for (_, execution) in actions.sorted(by: { $0.key < $1.key }) {
-            execution.isOver = true
-            execution.task.map(shard.cancel)
-        }
-        actions = [:]
+        parts.each { $0.epochEnded() }
         waiters = []
         commit.removeAll()
         for call in calls.all { call.lose() }

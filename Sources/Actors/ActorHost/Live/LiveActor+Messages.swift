@@ -10,47 +10,6 @@ import WorkflowCore
 
 /// Sends messages and calls to other actors (W60).
 extension LiveActor {
-    // MARK: Sending
-
-    /// The messages of a turn to other actors, checked against every limit.
-    func checked(_ posts: [OutgoingPost]) throws -> [OutgoingPost] {
-        guard posts.count <= Self.messagesPerRecordMax else {
-            throw ActorError(
-                "too_many", "a turn can send at most \(Self.messagesPerRecordMax) messages", group: "message",
-                metadata: ["limit": String(Self.messagesPerRecordMax)])
-        }
-        for post in posts { try Self.checkSize(post.body, "the message") }
-        guard posts.reduce(0, { $0 + $1.body.count }) <= RecordedValue.bytesMax else {
-            throw ActorError.tooLarge("the data sent by one turn", limit: RecordedValue.bytesMax)
-        }
-        try shard.checkRoom(for: posts.map { ($0.target, message($0).byteCount) }, in: log)
-        return posts
-    }
-
-    static func checkSize(_ payload: [UInt8], _ what: String) throws(ActorError) {
-        guard payload.count <= ActorMessage.payloadBytesMax else {
-            throw .tooLarge(what, limit: ActorMessage.payloadBytesMax)
-        }
-    }
-
-    /// What sends a turn's messages; belongs into the next record.
-    func sending(_ posts: [OutgoingPost]) -> [TurnOperation] {
-        posts.map { shard.post(message($0), from: log).operation }
-    }
-
-    func message(_ post: OutgoingPost) -> ActorMessage {
-        let delivery = MessageDelivery(
-            delayMicros: UInt64(clamping: post.delay.wholeMicroseconds), priority: post.options.priority,
-            deduplicationKey: post.options.deduplicationKey)
-        return message(.send(queue: post.queue, body: post.body, delivery), to: post.target)
-    }
-
-    func message(_ content: ActorMessage.Content, to target: ActorAddress) -> ActorMessage {
-        // The record that creates an actor names its life.
-        let life = id == .partition ? ActorID(rawValue: log.position.next.rawValue) : id
-        return ActorMessage(sender: address, target: target, life: life, content: content)
-    }
-
     // MARK: What the run sends and calls
 
     @concurrent func send(

@@ -72,14 +72,10 @@ extension LiveActor {
     }
 
     private func parkActions(_ refusal: ActorError, mayTellCode: Bool) {
-        for (_, execution) in actions.sorted(by: { $0.key < $1.key }) {
-            execution.isOver = true
-            if mayTellCode { execution.task.map(shard.cancel) }
-            for request in execution.requests where !keep(request) {
-                whenCommitted { request.reply(.failure(refusal)) }
-            }
+        for request in parts.actions.abandonAll(cancelling: mayTellCode) where !keep(request) {
+            whenCommitted { request.reply(.failure(refusal)) }
         }
-        actions = [:]
+        parts.each { $0.stop(with: refusal, self) }
     }
 
     // MARK: What comes to a parked actor
@@ -101,10 +97,6 @@ extension LiveActor {
         request.abandon()
         return true
     }
-
-    /// How many messages of other actors a parked actor's queue takes beyond its capacity: a full queue would
-    /// hold up what follows in their streams.
-    static let parkedMessagesMax = 10_000
 
     // MARK: Loading
 

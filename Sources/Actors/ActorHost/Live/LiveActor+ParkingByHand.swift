@@ -50,7 +50,7 @@ extension LiveActor {
             // It stays in memory while the migration runs, like an actor whose migration has just failed.
             (isHeld, refusal) = (false, .databaseUnreadable)
         }
-        DatabaseMigrator(actor: self).run(isInterrupted: isInterrupted, isRetry: true) { [self] failure in
+        migrate(isInterrupted: isInterrupted, isRetry: true) { [self] failure in
             if let failure {
                 let error = ActorError(failure.code, parking?.reason ?? failure.message, group: failure.group)
                 return shard.answerRead(request, with: .failure(error))

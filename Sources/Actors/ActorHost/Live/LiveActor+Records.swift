@@ -12,6 +12,7 @@ extension LiveActor {
     /// Appends a record of this actor, with whatever was to ride along, and calls `then` when it is
     /// committed.
     func record(_ operations: [TurnOperation], _ then: @escaping () -> Void) {
+        if !operations.isEmpty { parts.refreshTimes() }
         record(operations, .call(then))
     }
 
@@ -21,14 +22,6 @@ extension LiveActor {
             appendOrDiscard(operations, entry, wake: wakeTime())
         }
         if commit.isDiscarded { release.drop() } else { shard.whenCommitted(log, release) }
-    }
-
-    /// Records operations that are independent of each other, in as many records as they need.
-    func recordInBatches(_ operations: [TurnOperation]) {
-        for operation in operations {
-            commit.add(operation)
-            if commit.byteCount > ActorCommit.pendingBytesMax { record([]) {} }
-        }
     }
 
     /// Records the run's pending operations now if they are large or would be rejected, so that they cannot
@@ -67,11 +60,14 @@ extension LiveActor {
         _ operations: [TurnOperation], _ entry: HistoryEntry? = nil, of id: ActorID?, wake: WakeTime?
     ) throws(ActorError) {
         if let wake, wake != commit.wake, !wake.isNow, !run.isClosed, !isParked { describeRun() }
-        let changes = database.changes(in: commit.operations) + database.changes(in: operations)
+        // The record of a plain step has no operations besides its history entry.
+        let changes =
+            commit.isEmpty && operations.isEmpty
+            ? 0 : database.changes(in: commit.operations) + database.changes(in: operations)
         let body = try commit.seal(
             of: id, operations, entry, &run, wake: wake, version: shard.store.formatVersion, &shard.scratch)
         lastPosition = shard.append(body, to: log)
-        database.recorded(changes, at: lastPosition)
+        if changes > 0 { database.recorded(changes, at: lastPosition) }
     }
 
     /// Lets the next record say what the run waits for, for whoever reads the tables.
@@ -83,14 +79,14 @@ extension LiveActor {
     /// When a restart must wake the actor, as things stand.
     private func wakeTime(isLeaving: Bool = false) -> WakeTime? {
         if run.record.status == .destroyed {
-            return deduplication.isEmpty
+            return parts.deduplication.isEmpty
                 ? nil : .at(Tombstone.expiry(destroyedAt: run.record.since))
         }
         if isHeld, isParked, !run.record.status.hasEnded {
             // The command needed no user code, so the run keeps its wake time. A crash is counted by now.
             return commit.wake == .interrupted ? .atOnce : commit.wake
         }
-        let isOver = (run.record.status.hasEnded || run.record.status == .paused) && schedules.wake == nil
+        let isOver = (run.record.status.hasEnded || run.record.status == .paused) && parts.wakeTime == nil
         guard isParked, !isHeld, run.record.parking == nil, !isOver else {
             let wake = run.wake(after: commit.wake, isLeaving: isLeaving) { queues in
                 // The next record takes what has just come, and this one may be the last that is kept.
@@ -105,7 +101,7 @@ extension LiveActor {
 
     /// The time at which the run needs the actor, or one of its schedules if that is earlier.
     private func withSchedules(_ wake: WakeTime) -> WakeTime {
-        guard let due = schedules.wake else { return wake }
+        guard let due = parts.wakeTime else { return wake }
         switch wake {
         case .interrupted, .atOnce: return wake
         // That there is no time tells that the run ends processes.

@@ -56,13 +56,6 @@ extension LiveActor {
         }
     }
 
-    /// Whether somebody waits for the message's completion, or its queue has rules for a failure.
-    func staysOpen(_ message: TakenMessage) -> Bool {
-        let queue = kind.queues[message.queue]
-        return message.requester != nil || queue?.isCompletable ?? false || queue?.rules.attempts ?? 1 > 1
-            || queue?.rules.deadLetter != nil
-    }
-
     /// What becomes of messages that a scope has taken and not completed (W34). On a replay it has been done.
     private func releaseMessages(
         of scope: WorkflowCore.Node, _ error: any Error, mayRedeliver: Bool
@@ -111,48 +104,5 @@ extension LiveActor {
                     .flatMap(run.history.openScopes(in:))
             })
         return run.history.openScopes(in: .root).filter { !done.contains($0) }
-    }
-
-    private func giveUp(
-        _ messages: [TakenMessage], _ error: any Error
-    ) -> (operations: [TurnOperation], tell: () -> Void) {
-        guard !messages.isEmpty else { return ([], {}) }
-        let told = publicError(error, of: "the run")
-        var operations: [TurnOperation] = []
-        for message in messages {
-            if let deadLetter = kind.queues[message.queue]?.rules.deadLetter {
-                operations += bury(message, in: deadLetter)
-            }
-            operations += answer(message.requester, .failure(told))
-        }
-        return (
-            operations,
-            { [self] in for message in messages { tellWaiters(of: message.number, .failure(told)) } }
-        )
-    }
-
-    /// Puts a message back into its queue, in its old place.
-    func putBack(
-        _ message: TakenMessage, after visibility: Duration, delivery: UInt64
-    ) -> TurnOperation {
-        let queued = QueuedMessage(
-            number: message.number, queue: message.queue, body: message.body, enqueuedAt: now.rawValue,
-            requester: message.requester,
-            visibleAt: visibility > .zero ? (now + visibility).rawValue : 0, priority: message.priority,
-            delivery: delivery, keyHash: message.keyHash)
-        mailbox.restore(queued)
-        return .put(.message, id: TurnOperation.itemID(queued.number), queued.encoded())
-    }
-
-    private func bury(_ message: TakenMessage, in queue: String) -> [TurnOperation] {
-        guard let rules = kind.queues[queue]?.rules else { return [] }
-        let letter = OutgoingMessage(
-            queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions())
-        guard let queued = enqueue(letter, requester: nil) else {
-            shard.logger.error(
-                "dropped message \(message.number) of \(address): queue \"\(queue)\" is full")
-            return []
-        }
-        return [.put(.message, id: TurnOperation.itemID(queued.number), queued.encoded())]
     }
 }

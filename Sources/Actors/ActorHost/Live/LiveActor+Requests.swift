@@ -7,119 +7,86 @@ import MailboxCore
 import TimeAndChance
 import WorkflowCore
 
-/// Performs the requests of clients, and the turns that they ask for.
+/// Passes the requests of clients and the messages of other actors to the responsible part.
 extension LiveActor {
     func perform(_ request: ShardRequest) {
         // Activating the actor has started a migration that spans several records.
         if turn != nil { return park(request) }
         touch()
         if answerIfKnown(request) { return }
-        if let refusal, request.request.operation.needsCode { return refuseParked(request, refusal) }
+        if let refusal, request.request.operation.traits.needsCode { return refuseParked(request, refusal) }
         switch request.request.operation {
-        case .action(let name, let input):
-            if asyncActions.contains(name) {
-                startAction(name, input, request)
-            } else {
-                act(name, input, request)
-            }
+        case .action(let name, let input): parts.actions.perform(name, input, request, self)
         case .send(let queue, let body, let options):
-            send(body, to: queue, options, waits: false, nil, request)
+            parts.queues.send(body, to: queue, options, waits: false, nil, request, self)
         case .request(let queue, let body, let timeout, let options):
-            send(body, to: queue, options, waits: true, timeout, request)
+            parts.queues.send(body, to: queue, options, waits: true, timeout, request, self)
         case .destroy:
-            change(request, .hook("onDestroy")) { (.destroyed, try instance.destroy(now: now)) }
-        case .database(let use): self.use(use, request)
-        case .getOrCreate, .create, .describe, .history, .previousHistory, .savedRun, .firings, .awaitRun,
-            .steer:
-            // Answered by the shard, which knows whether the actor exists.
-            request.reply(.failure(.internalError))
-        }
-    }
-
-    private func act(_ name: String, _ input: Payload, _ request: ShardRequest) {
-        change(request, .action(name)) {
-            let (output, effects) = try instance.perform(
-                name, input: input.bytes, now: now, scheduledAt: nil)
-            guard output.count <= RecordedValue.bytesMax else {
-                throw ActorError.tooLarge("the action's output", limit: RecordedValue.bytesMax)
+            parts.actions.respond(to: request, .hook("onDestroy"), self) {
+                (.destroyed, try instance.destroy(now: now))
             }
-            return (.output(Payload(output)), effects)
+        case .database(let use): parts.database.perform(use, request, self)
+        // The shard answers all other operations itself.
+        default: request.reply(.failure(.internalError))
         }
     }
 
-    /// Performs the turn that a request asks for, and answers with what it returns.
-    /// - Parameter body: returns no effects if it has only read.
-    func change(
-        _ request: ShardRequest, _ place: TurnPlace,
-        _ body: () throws -> (ActorReply, TurnEffects?)
-    ) {
+    /// Answers a repeated request. Returns false if the request is new.
+    func answerIfKnown(_ request: ShardRequest) -> Bool {
+        let running = parts.actions.runningRequest(withKeyOf: request.request)
+        switch parts.deduplication.answerIfKnown(request, running: running, self) {
+        case .new: return false
+        case .answered: break
+        case .awaits(let message, let timeout): wait(for: message, timeout, request)
+        }
+        return true
+    }
+
+    /// Validates the input of a request, so that an invalid request does not create the actor.
+    func check(_ operation: ActorRequest.Operation) throws(ActorError) {
+        switch operation {
+        case .action(let name, let input):
+            try turns.validate { try kind.validate(input: input.bytes, of: name) }
+        case .send(let queue, let body, let options):
+            try parts.queues.validate(body.bytes, for: queue, options, self)
+        case .request(let queue, let body, _, let options):
+            try parts.queues.validate(body.bytes, for: queue, options, isAwaited: true, self)
+        case .getOrCreate(let input?), .create(let input?):
+            try turns.validate { try kind.validate(input: input.bytes) }
+        default: break
+        }
+    }
+
+    /// Performs a synchronous action that another actor calls, and records the response.
+    /// - Throws: `cluster.upgrade_pending`, in which case the call must wait.
+    func receive(
+        _ action: String, _ input: [UInt8], _ message: ActorMessage, at place: MessagePlace
+    ) throws(ActorError) {
+        touch()
         do {
-            var isQuery = false
-            let (reply, turn) = try performTurn(place) {
-                let (reply, effects) = try body()
-                isQuery = effects == nil
-                return (reply, effects)
+            let (reply, turn) = try turns.perform(.action(action)) {
+                try parts.actions.call(action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
             }
-            if isQuery { return shard.answerRead(request, with: .success(reply)) }
-            let memory = remember(request.request, .reply(ReplyRecord.encode(reply)))
-            record(turn, also: memory) { request.reply(.success(reply)) }
+            let operations = [shard.note(place), shard.answer(message, at: place, .success(reply))]
+            if turn.isQuery { shard.record(operations, in: log) } else { record(turn, also: operations) {} }
         } catch {
-            refuse(request, publicError(error, of: place.description))
+            let error = turns.publicError(error, of: "action \(action)")
+            if error.awaitedVersion != nil { throw error }
+            shard.refuse(message, place, error)
         }
-    }
-
-    /// Answers with an error of a turn that changed nothing. What the actor's own code has refused stays
-    /// refused: a copy of the request that comes later must not do what its sender knows as not done (A13).
-    /// Everything else says how things stand, like a query, and may be asked again.
-    private func refuse(_ request: ShardRequest, _ error: ActorError) {
-        let memory = ReplyRecord.encode(.failure(error))
-        guard error.isOfUserCode, request.request.identity != nil, !isQuery(request),
-            memory.count <= RecordedValue.bytesMax
-        else { return shard.answerRead(request, with: .failure(error)) }
-        record(remember(request.request, .reply(memory))) { request.reply(.failure(error)) }
-    }
-
-    private func isQuery(_ request: ShardRequest) -> Bool {
-        guard case .action(let name, _) = request.request.operation else { return false }
-        return kind.queries.contains(name)
-    }
-
-    /// What a caller may know of an error of user code; the log has all of it (A14).
-    func publicError(_ error: any Error, of what: String) -> ActorError {
-        if let error = error as? ActorError {
-            // The error may be stored, and sent to other nodes.
-            let bytes = error.metadata.reduce(error.group.utf8.count + error.code.utf8.count) {
-                $0 + $1.key.utf8.count + $1.value.utf8.count
-            }
-            guard bytes + error.message.utf8.count > RecordedValue.bytesMax else { return error }
-            return .tooLarge("the error of \(what)", limit: RecordedValue.bytesMax)
-        }
-        // The limit on a turn's changes applies after the actor's code has returned, so it cannot handle it.
-        if let error = error as? DatabaseError, error.reason == .limit {
-            return ActorError(error.reason.rawValue, error.message, group: "database")
-        }
-        let failure = failureRecord(of: error)
-        shard.logger.error("\(what) of \(address) failed: \(failure.type): \(failure.message)")
-        return .internalError
     }
 }
 
-extension ActorError {
-    /// Whether the actor's own code has thrown it.
-    fileprivate var isOfUserCode: Bool {
-        group == "user" || group == ActorError.internalError.group && code == ActorError.internalError.code
-    }
-}
-
-extension ActorRequest.Operation {
-    /// Whether the actor's own code takes part in it.
-    fileprivate var needsCode: Bool {
-        switch self {
-        case .action, .send, .request: true
-        case .getOrCreate, .create, .describe, .history, .previousHistory, .savedRun, .firings, .awaitRun,
-            .destroy,
-            .steer, .database:
-            false
+extension ActorMessage {
+    /// The equivalent client operation; nil for a response.
+    var operation: ActorRequest.Operation? {
+        switch content {
+        case .send(let queue, let body, let delivery):
+            let options = MessageOptions(
+                priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
+            return .send(queue: queue, body: Payload(body), options: options)
+        case .call(let action, let input): return .action(action, input: Payload(input))
+        case .answer, .returned: return nil
         }
     }
 }

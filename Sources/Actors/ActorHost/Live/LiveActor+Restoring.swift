@@ -88,7 +88,7 @@ extension LiveActor {
         let deletions = ActorImage.spaces.map { space -> TurnOperation in
             let last =
                 space == .message
-                ? TurnOperation.itemID(Self.lastMessage(at: head.position))
+                ? TurnOperation.itemID(QueuePart.lastNumber(at: head.position))
                 : [UInt8](repeating: 0xFF, count: 32)
             return .deleteRange(space, from: [], through: last)
         }

@@ -80,7 +80,7 @@ extension LiveActor {
 
     func restart(_ steering: Steering, _ request: ShardRequest, input: [UInt8]?) throws {
         try admit(.restart, request)
-        if let input { try refusingMisfits { try kind.validate(input: input) } }
+        if let input { try turns.validate { try kind.validate(input: input) } }
         try loadHistory()
         let entries = run.entriesIfInterrupted(at: now)
         let interrupted = InterruptedSteps(in: run.record.status.hasEnded ? [] : entries)

@@ -18,9 +18,8 @@ extension LiveActor {
         if next < lastActivity { next = .max }
         continueCatchUp()
         let due = code.catchUp?.deadline ?? min(nextEvent ?? .max, scheduleTimer?.rawValue ?? .max)
-        var deadline = min(due, run.nextTimeout ?? .max)
+        var deadline = min(due, run.nextTimeout ?? .max, parts.deadline)
         for waiter in waiters { deadline = min(deadline, waiter.deadline ?? .max) }
-        for action in actions.values { deadline = min(deadline, action.deadline) }
         if !commit.isEmpty, run.isWaiting { deadline = min(deadline, code.waitingSince &+ Self.pendingMax) }
         next = min(next, deadline)
         guard armed.map({ next < $0 }) ?? true else { return }
@@ -38,7 +37,7 @@ extension LiveActor {
         // Without the rule, what is due within half a second counts as due.
         let time = shard.settings.rules.contains(.timersInTime) ? now : now + .milliseconds(500)
         expireWaiters(time.rawValue)
-        expireActions(time.rawValue)
+        parts.timerFired(at: time, self)
         for ticket in run.overdueSteps(at: time) {
             if let step = code.steps[ticket], step.isRunning { attemptTimedOut(step) }
         }

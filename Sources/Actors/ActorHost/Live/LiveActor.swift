@@ -28,17 +28,13 @@ final class LiveActor: @unchecked Sendable {
     let shard: Shard
     /// The kind's options, read once.
     let options: ActorOptions
-    let asyncActions: Set<String>
-    /// How many events of which name are kept for later subscribers.
-    let retention: [String: Int]
     let address: ActorAddress
     /// The epoch of the partition that it lives in.
     let log: OwnedPartition
     var partition: PartitionID { log.id }
     let kind: any ActorKindDefinition
     var instance: any ActorInstance
-    let pages: StoredPages
-    let database: LiveDatabase
+    let parts: ActorParts
     /// What requests get that need its code, if none of that runs in this life.
     var refusal: ActorError?
     /// Read by the run's code, on any thread; a run that begins anew may get another one.
@@ -82,14 +78,6 @@ final class LiveActor: @unchecked Sendable {
     let branchPositions = Mutex<[WorkflowCore.Node: BranchPosition]>([:])
     /// Names the run in all the world; set before the run starts and constant from then on.
     private(set) var runName: [UInt8] = []
-    var mailbox = MailboxCore()
-    var deduplication = DeduplicationCore()
-    /// The next page of `deduplication` is about to be read.
-    var readsRequests = false
-    var retainedEvents = RetainedEvents()
-    var schedules = ScheduleBook()
-    /// nil: not read from storage yet.
-    var undeliveredMessages: UndeliveredMessages?
 
     /// Whether the run has left a history; nil: not known yet. See `refusesMessages`.
     var hasWorked: Bool?
@@ -99,9 +87,6 @@ final class LiveActor: @unchecked Sendable {
     /// Calls of the run and of actions that have not returned.
     var calls = OpenSet<OpenCall>()
 
-    var actions: [UInt64: ActionExecution] = [:]
-    /// What turns of actions without a reply have returned; nil: not read from storage yet.
-    var actionTurns: [[UInt8]: [UInt8]]?
     var waiters: [ReplyWaiter] = []
     var parked: [ShardRequest] = []
     /// Messages that wait until the actor is gone.
@@ -124,22 +109,19 @@ final class LiveActor: @unchecked Sendable {
         self.address = address
         self.kind = kind
         options = kind.options
-        asyncActions = kind.asyncActions
-        retention = kind.retainedEvents
         givenInput = Mutex(input)
         self.shard = shard
         self.log = log
         // Until it is created.
         instance = ParkedInstance(state: [], refusal: .codeTrapped)
-        pages = StoredPages(shard.store, log.id)
-        database = LiveDatabase(
-            pages, among: shard.openDatabases, isSimulated: shard.settings.steppedSeed != nil)
+        parts = ActorParts(
+            StoredPages(shard.store, log.id), among: shard.openDatabases,
+            isSimulated: shard.settings.steppedSeed != nil)
         let now = log.now(shard.reading)
         id = .partition
         createdAt = now.rawValue
         run = RunCore(startedAt: now)
         commit = ActorCommit(creating: run.record)
-        undeliveredMessages = UndeliveredMessages()
         lastActivity = shard.reading.wall.rawValue
     }
 
@@ -151,8 +133,6 @@ final class LiveActor: @unchecked Sendable {
         address = stored.address
         self.kind = kind
         options = kind.options
-        asyncActions = kind.asyncActions
-        retention = kind.retainedEvents
         self.shard = shard
         self.log = log
         id = stored.id
@@ -166,10 +146,10 @@ final class LiveActor: @unchecked Sendable {
         run = RunCore(record, wake: commit.wake)
         isHeld = hold != nil && record.parking == nil
         if isHeld, let hold { refusal = .parked(stored.address, hold) }
-        pages = StoredPages(shard.store, log.id)
-        pages.name(stored.id)
-        database = LiveDatabase(
-            pages, among: shard.openDatabases, isSimulated: shard.settings.steppedSeed != nil)
+        parts = ActorParts(
+            StoredPages(shard.store, log.id), among: shard.openDatabases,
+            isSimulated: shard.settings.steppedSeed != nil)
+        parts.database.pages.name(stored.id)
         // Until the actor is loaded.
         instance = ParkedInstance(state: stored.state ?? [], refusal: .codeTrapped)
     }
@@ -181,16 +161,7 @@ final class LiveActor: @unchecked Sendable {
         if !run.record.status.hasEnded {
             run.history.restore(all: try shard.store.history(of: id, in: partition, run.record.life))
         }
-        for item in try shard.store.items(of: id, in: partition, space: .message) {
-            mailbox.restore(try QueuedMessage.decode(item.body))
-        }
-        if shard.settings.rules.contains(.rememberedRequests) { try loadRequests() }
-        schedules = try shard.store.schedules(of: id, in: partition)
-        if !retention.isEmpty {
-            for item in try shard.store.items(of: id, in: partition, space: .event) {
-                try retainedEvents.restore(id: item.id, value: item.body)
-            }
-        }
+        try parts.restore(self)
     }
 
     /// Finds the version 2 formats that an earlier release has stored in a version 1 cluster.

@@ -5,7 +5,6 @@ import DequeModule
 import Logging
 import PartitionStore
 import ScheduleCore
-import Synchronization
 import TimeAndChance
 import TimeZones
 
@@ -81,7 +80,8 @@ final class ScheduleReview: @unchecked Sendable {
         if let actor = log.actors[key.actor] {
             guard !actor.schedules.isEmpty else { return }
             return actor.whenGone { [self] in
-                if actor.phase == .awake { Self.correct(actor) } else { review(key, shard) }
+                guard actor.phase == .awake else { return review(key, shard) }
+                if !actor.isParked { actor.parts.schedules.followZoneRules(actor) }
             }
         }
         guard var book = try? shard.store.schedules(of: key.actor, in: key.partition),
@@ -90,32 +90,5 @@ final class ScheduleReview: @unchecked Sendable {
         shard.timers.schedule(key, at: 0)
         // A manual clock gives the thread no deadline.
         if !shard.clock.isReal { shard.executor.nudge() }
-    }
-
-    /// Corrects and records the due times of an actor that is in memory and is not running a turn.
-    static func correct(_ actor: LiveActor) {
-        guard !actor.schedules.isEmpty, !actor.isParked else { return }
-        let changes = actor.schedules.followZoneRules(at: actor.now)
-        guard !changes.isEmpty else { return }
-        actor.record(changes.map(TurnOperation.init)) {}
-        actor.arm()
-    }
-
-    private static let hasWarned = Atomic<Bool>(false)
-
-    /// Checks the rule of a schedule that a turn sets. A rule that the actor already stores is always
-    /// accepted.
-    static func admit(_ schedule: Schedule, to actor: LiveActor) throws(ActorError) {
-        let (rule, stored) = (schedule.rule, actor.schedules[schedule.name]?.rule)
-        guard let zone = rule.timeZone, rule != stored else { return }
-        do { if zone != stored?.timeZone { try rule.rejectAbbreviation() } } catch {
-            throw ActorError("invalid", error.description, group: "schedule")
-        }
-        guard actor.shard.store.formatVersion >= .v3 || rule.isSupportedBeforeVersion3 else {
-            throw .upgradePending("the schedule \"\(rule.description)\" in time zone \(zone)", needs: .v3)
-        }
-        guard rule.usesBuiltInZone, !hasWarned.exchange(true, ordering: .relaxed) else { return }
-        actor.shard.logger.warning(
-            "no zone file found for \(zone); using built-in rules that may be outdated; install tzdata")
     }
 }

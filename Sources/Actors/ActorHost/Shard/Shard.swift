@@ -333,7 +333,7 @@ final class Shard: @unchecked Sendable {
             throw error
         }
         if let waiters = orphans.removeValue(forKey: actor.address) { actor.waiters = waiters }
-        DatabaseMigrator(actor: actor).wakeWhenMigrated(isInterrupted: hasStagedChange)
+        actor.wakeWhenMigrated(isInterrupted: hasStagedChange)
         return actor
     }
 

@@ -1,0 +1,111 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import Logging
+import MailboxCore
+import TimeAndChance
+import WorkflowCore
+
+/// Executes the code of an asynchronous action, and moves its calls to the actor's shard.
+///
+/// Sound to share: `task` is used only on the shard, and the other properties are constant.
+final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendable {
+    let idempotencyKey: String
+    private let actor: LiveActor
+    private let action: RunningAction
+    private var task: Task<Void, Never>?
+
+    init(_ action: RunningAction, input: [UInt8], of actor: LiveActor) {
+        (self.action, self.actor) = (action, actor)
+        let own =
+            action.identity?.encoded
+            ?? TurnOperation.itemID(action.number) + TurnOperation.itemID(action.deadline.rawValue)
+        let run = LiveActor.runName(actor.shard.store.identity, actor.address, actor.id)
+        idempotencyKey = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))
+        let instance = actor.instance
+        task = Task(executorPreference: self) { [self] in
+            let result: Result<[UInt8], any Error>
+            do { result = .success(try await instance.perform(action.name, input: input, self)) } catch {
+                result = .failure(error)
+            }
+            actor.shard.executor.perform {
+                actor.whenFree { actor.parts.actions.finish(action, result, actor) }
+            }
+        }
+    }
+
+    func cancel() { task.map(actor.shard.cancel) }
+
+    func giveUp() { actor.giveUp(self) }
+
+    // MARK: ActionDriver
+
+    var scheduledAt: Timestamp? { action.scheduledAt }
+
+    /// Starts an operation on the shard, and waits until it is resumed or the epoch ends.
+    @concurrent private func onShard<Value: Sendable>(
+        _ start: @escaping @Sendable (OpenOperation<Value>) -> Void
+    ) async throws -> Value {
+        try await withUnsafeThrowingContinuation { continuation in
+            actor.shard.executor.perform { [actor] in
+                start(OpenOperation(continuation, of: actor, lost: CancellationError()))
+            }
+        }
+    }
+
+    @concurrent func settle() async throws {
+        try await onShard { [actor] (call: OpenOperation<Void>) in
+            guard actor.phase != .lost, !actor.commit.isDiscarded else { return call.lose() }
+            actor.whenCommitted { call.resume(.success(())) }
+        }
+    }
+
+    @concurrent func turn(
+        _ name: String?, _ body: @escaping @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
+    ) async throws -> OperationResult {
+        try await onShard { [actor, action] call in
+            actor.whenFree { actor.parts.actions.runTurn(name, of: action, body, actor, call.resume) }
+        }
+    }
+
+    @concurrent func rows(_ sql: SQL) async throws -> [SQLRow] {
+        try await onShard { [actor, action] call in
+            actor.whenFree { actor.parts.actions.read(sql, for: action, actor, call.resume) }
+        }
+    }
+
+    @concurrent func call(_ outgoing: OutgoingCall) async throws -> [UInt8] {
+        let reply: ActorReply = try await onShard { [actor, action] call in
+            guard actor.phase != .lost, !action.isOver else { return call.lose() }
+            let (now, deadline) = (actor.now.rawValue, action.deadline.rawValue)
+            let request = ActorRequest(
+                target: outgoing.target, operation: .action(outgoing.action, input: Payload(outgoing.input)),
+                timeLeftMillis: deadline > now ? (deadline - now) / 1_000 : 0)
+            let executor = actor.shard.executor
+            actor.shard.ask(request) { result in executor.perform { call.resume(result.mapError { $0 }) } }
+        }
+        guard case .output(let output) = reply else { throw ActorError.internalError }
+        return output.bytes
+    }
+
+    // MARK: Guest
+
+    var culprit: LiveActor { actor }
+
+    func enqueue(_ job: consuming ExecutorJob) { actor.shard.executor.enqueue(UnownedJob(job), of: self) }
+
+    func describe(isTurn: Bool) -> String { "the action \"\(action.name)\" of \(actor.address)" }
+
+    /// `ActorOptions.actionTimeout` limits the action instead.
+    func holdMax(isTurn: Bool) -> Duration? { nil }
+
+    func lost(_ loss: GuestLoss, isTurn: Bool) {
+        let reason = "\(describe(isTurn: isTurn)) \(loss.description)"
+        actor.logger.critical("\(reason)")
+        // The action may have timed out while its trap was located.
+        guard !action.isOver || loss.isTrap else { return }
+        if !action.isOver { actor.parts.actions.fail(action, .codeTrapped, actor) }
+        actor.whenFree { self.actor.strike(reason, isLast: false) }
+    }
+}

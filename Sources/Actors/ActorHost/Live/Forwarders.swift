@@ -1,0 +1,98 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import ScheduleCore
+import TimeAndChance
+import WorkflowCore
+
+/// Earlier names of the parts' members, for callers that do not use `parts` yet.
+extension LiveActor {
+    var mailbox: MailboxCore {
+        _read { yield parts.queues.mailbox }
+        _modify { yield &parts.queues.mailbox }
+    }
+    var deduplication: DeduplicationPart { parts.deduplication }
+    var schedules: ScheduleBook { parts.schedules.book }
+    var retainedEvents: RetainedEvents { parts.events.retained }
+    var actions: [RunningAction] { parts.actions.running }
+    var database: LiveDatabase { parts.database.connection }
+    var pages: StoredPages { parts.database.pages }
+    var scheduleTimer: Timestamp? { parts.schedules.timer(self) }
+
+    func fireSchedule(_ time: Timestamp) { parts.schedules.fireNext(at: time, self) }
+    func endActions(_ error: ActorError) { parts.each { $0.stop(with: error, self) } }
+    func undelivered() -> UndeliveredMessages { parts.outbox.undelivered(self) }
+    func expireMessages(in queues: [String]) { parts.queues.expire(in: queues, self) }
+    func staysOpen(_ message: TakenMessage) -> Bool { parts.queues.staysOpen(message, self) }
+    func failureRecord(of error: any Error) -> FailureRecord { turns.failureRecord(of: error) }
+    func publicError(_ error: any Error, of what: String) -> ActorError { turns.publicError(error, of: what) }
+    func refuseEnded(_ request: ShardRequest) {
+        whenCommitted { request.reply(.failure(Self.runEndedError)) }
+    }
+
+    static func checkSize(_ payload: [UInt8], _ what: String) throws(ActorError) {
+        try OutboxPart.checkSize(payload, what)
+    }
+
+    func performTurn<Value>(
+        _ place: TurnPlace, others: Int = 0, _ body: () throws -> (Value, TurnEffects?)
+    ) throws -> (value: Value, turn: RecordableTurn) { try turns.perform(place, others: others, body) }
+
+    func remember(_ identity: RequestIdentityID, _ outcome: DeduplicationCore.Outcome) -> [TurnOperation] {
+        parts.deduplication.remember(identity, outcome, self)
+    }
+
+    func remember(_ request: ActorRequest, _ outcome: DeduplicationCore.Outcome) -> [TurnOperation] {
+        parts.deduplication.remember(request, outcome, self)
+    }
+
+    func checkKey(of request: ActorRequest) throws(ActorError) -> IdempotencyKeyCheck {
+        try parts.deduplication.checkKey(
+            of: request, running: parts.actions.runningRequest(withKeyOf: request), self)
+    }
+
+    func wasCreated(by identity: RequestIdentity?) throws(ActorError) -> Bool {
+        guard let identity else { return false }
+        return try parts.deduplication.recall(identity.identityInActor, self)
+            == .known(.reply(ReplyRecord.creation))
+    }
+
+    func outlives(_ identity: RequestIdentity?) throws(ActorError) -> Bool {
+        guard let identity else { return false }
+        return try parts.deduplication.recall(identity.identityInActor, self) == .known(.destroyed)
+    }
+
+    func answer(_ requester: [UInt8]?, _ result: Result<ActorReply, ActorError>) -> [TurnOperation] {
+        parts.queues.answer(requester, result, self)
+    }
+
+    func putBack(_ message: TakenMessage, after visibility: Duration, delivery: UInt64) -> TurnOperation {
+        parts.queues.putBack(message, after: visibility, delivery: delivery, self)
+    }
+
+    func giveUp(
+        _ messages: [TakenMessage], _ error: any Error
+    ) -> (operations: [TurnOperation], tell: () -> Void) {
+        parts.queues.fail(messages, error, self)
+    }
+
+    func receive(
+        _ body: [UInt8], to queue: String, _ delivery: MessageDelivery, at place: MessagePlace
+    ) throws(ActorError) -> Bool {
+        try parts.queues.receive(body, to: queue, delivery, position: { shard.note(place) }, self)
+    }
+
+    func takeBack(_ message: UndeliveredMessage, _ note: TurnOperation) {
+        parts.outbox.takeBack(message, note, self)
+    }
+
+    func unschedule(_ steering: Steering, _ name: String, _ request: ShardRequest) {
+        let operations = parts.schedules.cancel(name)
+        guard !operations.isEmpty else { return answer(request, "schedule \"\(name)\" does not exist") }
+        let (memory, tell) = note(steering, request, "schedule \"\(name)\" was cancelled")
+        record(operations + memory, tell)
+        arm()
+    }
+}

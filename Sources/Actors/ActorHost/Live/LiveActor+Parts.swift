@@ -1,0 +1,180 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import Logging
+import MailboxCore
+import PartitionStore
+import TimeAndChance
+import WorkflowCore
+
+extension LiveActor: TurnHost {
+    var settings: HostSettings { shard.settings }
+    var logger: Logger { shard.logger }
+    var isActive: Bool { phase == .awake && shard.live[address] === self && !shard.isStopping }
+    var storage: any ActorStorage { StoredItems(store: shard.store, actor: id, partition: partition) }
+    var pendingByteCount: Int { commit.byteCount }
+    var turns: TurnRunner { TurnRunner(parts, self) }
+    var logPosition: LogPosition { log.position }
+
+    func addToCommit(_ operations: [TurnOperation]) { commit.add(operations) }
+
+    func answerRead(_ request: ShardRequest, with result: Result<ActorReply, ActorError>) {
+        shard.answerRead(request, with: result)
+    }
+
+    func deadlinesChanged() {
+        parts.refreshTimes()
+        arm()
+    }
+
+    func inNextRound(_ body: @escaping () -> Void) {
+        // Used on the shard only, like the actor.
+        nonisolated(unsafe) let body = body
+        shard.executor.postToNextRound { self.whenFree(body) }
+    }
+
+    func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { shard.counters[keyPath: counter] += 1 }
+
+    func checkRoom(for messages: [ActorMessage]) throws(ActorError) {
+        try shard.checkRoom(for: messages.map { ($0.target, $0.byteCount) }, in: log)
+    }
+
+    /// The run of a kind without a workflow completes at once with an empty history. Its queues stay open.
+    var refusesMessages: Bool {
+        guard run.record.status == .completed else { return hasRunEnded }
+        do {
+            if hasWorked == nil {
+                hasWorked = try run.history.entryCount > 0 || !storage.items(in: .history).isEmpty
+            }
+        } catch { logger.error("cannot read the history of \(address): \(error)") }
+        return hasWorked ?? true
+    }
+}
+
+extension LiveActor: ActionHost {
+    func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask {
+        ActionExecution(action, input: input, of: self)
+    }
+}
+
+extension LiveActor: QueueHost {
+    var hasRunEnded: Bool { run.record.status.hasEnded }
+    var isQuarantined: Bool { run.record.parking?.cause == .quarantined }
+    var waiterCount: Int { waiters.count }
+
+    func isRunWaiting(on queue: String) -> Bool { firstWait(on: queue) != nil }
+
+    private func firstWait(on queue: String) -> RunCore.Ticket? {
+        run.waits.filter {
+            if case .message(let queues, _) = $1.goal { queues.contains(queue) } else { false }
+        }
+        .keys.min()
+    }
+
+    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
+        code.lead = Self.leadMax
+        if let ticket = firstWait(on: message.queue) { give([message], to: ticket) }
+        whenCommitted { [self] in
+            code.lead = 0
+            then()
+        }
+    }
+
+    func messagesArrived() {
+        offerMessages()
+        arm()
+    }
+}
+
+extension LiveActor: ScheduleHost {
+    var mayFireSchedules: Bool {
+        // A run that crashed the process stalls without a wake time, and its actor only serves requests.
+        !isParked && !shard.isStopping && !shard.holdsSteps && !log.holdsSteps
+            && !(run.record.status == .stalled && run.wake(after: commit.wake) == .never)
+    }
+
+    func prepareOwnRequest(
+        _ request: ActorRequest, scheduledAt: Timestamp,
+        done: @escaping (Result<ActorReply, ActorError>) -> Void
+    ) -> () -> Void {
+        // Used on the shard only, like the actor.
+        nonisolated(unsafe) let done = done
+        // No client has this token, so no client can abandon the request.
+        let work = ShardRequest(
+            token: RequestToken(rawValue: 0), request: request, partition: partition, deadline: nil
+        ) { [self] result in shard.executor.perform { self.whenFree { done(result) } } }
+        work.scheduledAt = scheduledAt
+        work.begin(in: log)
+        return { [self] in whenFree { if self.phase == .awake { self.perform(work) } else { work.abandon() } }
+        }
+    }
+}
+
+extension LiveActor: DatabaseHost {
+    func append(_ operations: [TurnOperation]) throws(ActorError) {
+        try append(operations, of: id, wake: commit.wake)
+    }
+
+    func whenApplied(_ position: LogPosition, _ body: @escaping () -> Void) {
+        // Used on the shard only, like the actor.
+        nonisolated(unsafe) let body = body
+        shard.executor.postToNextRound { [self] in
+            guard phase != .lost, shard.live[address] === self, !shard.isStopping else { return }
+            guard shard.store.appliedPosition(of: partition) < position else { return body() }
+            log.awaitingApply.append { self.whenApplied(position, body) }
+            whenCommitted { self.shard.appliedWanted.insert(self.partition) }
+        }
+    }
+
+    func retry(_ request: ShardRequest) { shard.revive([request], of: address) }
+
+    /// Wakes an actor that has just been loaded, once its migrations have succeeded or failed.
+    func wakeWhenMigrated(isInterrupted: Bool) {
+        guard !isParked else { return wake() }
+        migrate(isInterrupted: isInterrupted) { [self] failure in
+            if failure == nil { shard.counters.wakes += 1 }
+            wake()
+        }
+    }
+
+    /// Runs the migrations. If they fail, the actor runs no code until it is released or activated again.
+    func migrate(isInterrupted: Bool, isRetry: Bool = false, done: @escaping (ActorError?) -> Void) {
+        parts.database.migrate(isInterrupted: isInterrupted, isRetry: isRetry, self) { [self] error in
+            guard let error else {
+                shard.unreadable[timerKey] = nil
+                return done(nil)
+            }
+            let known = error as? ActorError
+            let reason = "the database migration failed: \(known?.message ?? "\(error)")"
+            // A migration that was cancelled at the end of the epoch may succeed in the next one.
+            if phase != .lost, shard.unreadable[timerKey]?.reason != reason {
+                logger.error("\(address): \(reason)")
+                shard.unreadable[timerKey] = Parking(cause: .byHand, reason: reason, since: now.rawValue)
+            }
+            awaitUpgrade(after: error)
+            let refusal = known.flatMap { $0.awaitedVersion == nil ? nil : $0 } ?? .databaseUnreadable
+            instance = ParkedInstance(state: instance.encodedState, refusal: refusal)
+            self.refusal = refusal
+            done(refusal)
+        }
+    }
+}
+
+private struct StoredItems: ActorStorage {
+    let store: any HostStore
+    let actor: ActorID
+    let partition: PartitionID
+
+    func items(in space: ItemSpace) throws -> [StoredItem] {
+        try store.items(of: actor, in: partition, space: space)
+    }
+
+    func item(_ id: [UInt8], in space: ItemSpace) throws -> [UInt8]? {
+        try store.item(id, of: actor, in: partition, space: space)
+    }
+
+    func requests(from id: [UInt8], limit: Int) throws -> [StoredItem] {
+        try store.requests(from: id, limit: limit, of: actor, in: partition)
+    }
+}

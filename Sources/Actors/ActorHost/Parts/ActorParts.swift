@@ -1,0 +1,59 @@
+import TimeAndChance
+
+/// The parts of one actor. To add a part, declare it here and list it in `each`.
+final class ActorParts {
+    let deduplication = DeduplicationPart()
+    let outbox = OutboxPart()
+    let events = EventPart()
+    let schedules = SchedulePart()
+    let queues: QueuePart
+    let actions: ActionPart
+    let database: DatabasePart
+
+    /// The earliest times of all parts as of the last `refreshTimes`. They are cached because each step
+    /// reads them.
+    private(set) var wakeTime: Timestamp?
+    private(set) var deadline = UInt64.max
+
+    init(_ pages: StoredPages, among others: OpenDatabases, isSimulated: Bool) {
+        database = DatabasePart(
+            LiveDatabase(pages, among: others, isSimulated: isSimulated), pages, deduplication)
+        queues = QueuePart(deduplication, outbox)
+        actions = ActionPart(deduplication)
+    }
+
+    /// Visits the parts in the order in which their operations appear in a record.
+    func each(_ visit: (any ActorPart) throws -> Void) rethrows {
+        try visit(queues)
+        try visit(deduplication)
+        try visit(events)
+        try visit(schedules)
+        try visit(outbox)
+        try visit(actions)
+        try visit(database)
+    }
+
+    func restore(_ host: any PartHost) throws {
+        try each { try $0.restore(host) }
+        refreshTimes()
+    }
+
+    func refreshTimes() {
+        (wakeTime, deadline) = (nil, .max)
+        each { part in
+            if let time = part.wakeTime { wakeTime = min(wakeTime ?? time, time) }
+            if let time = part.deadline { deadline = min(deadline, time.rawValue) }
+        }
+    }
+
+    func timerFired(at time: Timestamp, _ host: any PartHost) {
+        each { $0.timerFired(at: time, host) }
+        refreshTimes()
+    }
+
+    func isBusy(at time: Timestamp) -> Bool {
+        var isBusy = false
+        each { isBusy = isBusy || $0.isBusy(at: time) }
+        return isBusy
+    }
+}

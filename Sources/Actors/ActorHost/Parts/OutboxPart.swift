@@ -1,0 +1,102 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import Logging
+import MailboxCore
+import PartitionStore
+import TimeAndChance
+
+/// Checks an actor's messages to other actors (W60), and keeps those that could not be delivered.
+final class OutboxPart: ActorPart {
+    /// nil until it is read from storage, which most activations never need.
+    private var returned: UndeliveredMessages? = UndeliveredMessages()
+
+    func restore(_ host: any PartHost) { returned = nil }
+
+    func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
+        effects.posts.reduce(0) { $0 + host.message($1).byteCount }
+    }
+
+    func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
+        if !effects.posts.isEmpty { try check(effects.posts, host) }
+    }
+
+    func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
+        turn.posts = effects.posts
+    }
+
+    /// Checks the messages of one record against every limit.
+    func check(_ posts: [OutgoingPost], _ host: any TurnHost) throws(ActorError) {
+        guard posts.count <= QueuePart.messagesPerRecordMax else { throw .tooManyMessages }
+        for post in posts { try Self.checkSize(post.body, "the message") }
+        guard posts.reduce(0, { $0 + $1.body.count }) <= RecordedValue.bytesMax else {
+            throw .tooMuchMessageData
+        }
+        try host.checkRoom(for: posts.map(host.message))
+    }
+
+    static func checkSize(_ payload: [UInt8], _ subject: String) throws(ActorError) {
+        guard payload.count <= ActorMessage.payloadBytesMax else {
+            throw .tooLarge(subject, limit: ActorMessage.payloadBytesMax)
+        }
+    }
+
+    // MARK: Undelivered messages
+
+    func undelivered(_ host: any PartHost) -> UndeliveredMessages {
+        if let returned { return returned }
+        var messages = UndeliveredMessages()
+        do {
+            for item in try host.storage.items(in: .undelivered) {
+                try messages.restore(id: item.id, value: item.body)
+            }
+        } catch { host.logger.error("cannot read the undelivered messages of \(host.address): \(error)") }
+        returned = messages
+        return messages
+    }
+
+    /// Returns the operations that store a message as undelivered.
+    func keep(_ message: UndeliveredMessage, _ host: any PartHost) -> [TurnOperation] {
+        host.count(\.messagesUndelivered)
+        var messages = undelivered(host)
+        defer { returned = messages }
+        return messages.add(message)
+    }
+
+    /// Records a message that its target has rejected, together with the inbox position.
+    func takeBack(_ message: UndeliveredMessage, _ position: TurnOperation, _ host: any PartHost) {
+        var reason = "unknown error"
+        if case .failure(let error)? = try? ReplyRecord.decode(message.error) { reason = error.message }
+        host.logger.error(
+            """
+            cannot deliver a message from \(host.address) to queue "\(message.queue)" of \(message.target): \
+            \(reason)
+            """)
+        host.touch()
+        host.record(keep(message, host) + [position]) {}
+        host.deadlinesChanged()
+    }
+}
+
+extension TurnHost {
+    func message(_ post: OutgoingPost) -> ActorMessage {
+        let delivery = MessageDelivery(
+            delayMicros: UInt64(clamping: post.delay.wholeMicroseconds), priority: post.options.priority,
+            deduplicationKey: post.options.deduplicationKey)
+        return message(.send(queue: post.queue, body: post.body, delivery), to: post.target)
+    }
+
+    func message(_ content: ActorMessage.Content, to target: ActorAddress) -> ActorMessage {
+        // A new actor's identifier is the position of the record that creates it.
+        let life = id == .partition ? ActorID(rawValue: logPosition.next.rawValue) : id
+        return ActorMessage(sender: address, target: target, life: life, content: content)
+    }
+}
+
+extension ActorError {
+    static let tooManyMessages = ActorError(
+        "too_many", "a turn can send at most \(QueuePart.messagesPerRecordMax) messages", group: "message",
+        metadata: ["limit": String(QueuePart.messagesPerRecordMax)])
+    static let tooMuchMessageData = tooLarge("the data sent by one turn", limit: RecordedValue.bytesMax)
+}

@@ -1,0 +1,55 @@
+import ClientProtocol
+import MailboxCore
+import TimeAndChance
+
+/// The task that executes an asynchronous action.
+protocol ActionTask: AnyObject {
+    func cancel()
+    /// The action has timed out, and its code may block a thread permanently.
+    func giveUp()
+}
+
+/// An asynchronous action that has started, and the requests that wait for it.
+///
+/// Sound to share: the mutable state is used only on the actor's shard.
+final class RunningAction: @unchecked Sendable {
+    let name: String
+    /// Unique within one activation of the actor.
+    let number: UInt64
+    /// nil if a repetition of the request cannot be recognized.
+    let identity: RequestIdentityID?
+    let scheduledAt: Timestamp?
+    let deadline: Timestamp
+    /// The first request, followed by its repetitions.
+    var requests: [ShardRequest]
+    var task: (any ActionTask)?
+    /// Once the action is over, its code has no further effect.
+    private(set) var isOver = false
+    private var unnamedTurns: UInt64 = 0
+    private var turnNames: Set<[UInt8]> = []
+
+    init(_ name: String, for request: ShardRequest, number: UInt64, deadline: Timestamp) {
+        (self.name, self.number, self.deadline) = (name, number, deadline)
+        identity = request.request.identity?.identityInActor
+        scheduledAt = request.scheduledAt
+        requests = [request]
+    }
+
+    /// Identifies the next turn; nil if the action has already used the name.
+    func nextTurn(_ name: String?) -> ActionTurn.Name? {
+        guard let name else {
+            unnamedTurns += 1
+            return .ordinal(unnamedTurns)
+        }
+        return turnNames.insert(Array(name.utf8)).inserted ? .given(name) : nil
+    }
+
+    /// Ends the action and releases its task, which refers back to the action.
+    func close(cancelling: Bool) {
+        isOver = true
+        if cancelling { task?.cancel() }
+        task = nil
+    }
+
+    func reply(_ result: Result<ActorReply, ActorError>) { for request in requests { request.reply(result) } }
+}
