@@ -2,13 +2,16 @@ import Apus
 
 /// Broadcasts the status of an order after each step.
 public struct OrderProcessor: DurableActor {
-    public enum Status: String, Codable, Sendable { case pending, validated, charged, fulfilled }
+    public enum Status: String, Codable, CaseIterable, Sendable {
+        case pending, validated, charged, fulfilled
+    }
     public struct State: DurableState {
         public var status = Status.pending
         public init() {}
     }
     public struct Events: Declarations {
-        public let statusUpdated = Event<Status>()
+        /// Retaining the latest status gives it to a page that is reloaded or reconnects.
+        public let statusUpdated = Event<Status>(retained: 1)
         public init() {}
     }
     public struct Actions: Declarations {

@@ -76,6 +76,7 @@ enum ActorDescription {
                 json.member(run.status.standsStill ? "reason" : "waitingFor") { $0.string(run.detail) }
             }
             json.member("explanation") { $0.string(RunExplanation.text(run, parking, next: next)) }
+            if !run.openOperations.isEmpty { json.member("open") { write(run.openOperations, &$0) } }
             if let output = run.output { json.member("output") { $0.value(output) } }
             if let failure = run.failure { json.member("failure") { write(failure, &$0) } }
             if let previous = run.life.previous { json.member("previous") { write(previous, &$0) } }
@@ -100,6 +101,33 @@ enum ActorDescription {
             json.member("command") { $0.string(record.command) }
             if !record.by.isEmpty { json.member("by") { $0.string(record.by) } }
             json.member("outcome") { $0.string(record.outcome) }
+        }
+    }
+
+    private static func write(_ operations: [ActiveOperation], _ json: inout JSONText) {
+        writeObjects(for: operations, &json) { operation, json in
+            write(operation.path, &json)
+            json.member("kind") { $0.string("\(operation.kind)") }
+            json.member("status") { $0.string("\(operation.status)") }
+            switch operation.kind {
+            case .join, .race: json.member("branchCount") { $0.raw(String(operation.count)) }
+            case .step, .rollback:
+                json.member("attempts") { $0.raw(String(operation.count)) }
+                json.member("attemptStartedAt") { $0.time(operation.startedAt) }
+            case .branch, .next, .wait: break
+            }
+        }
+    }
+
+    /// Writes `path`, and `segments` if a name contains the path's separator.
+    private static func write(_ path: HistoryPath, _ json: inout JSONText) {
+        let text = path.description
+        json.member("path") { $0.string(text) }
+        guard text.utf8.count(where: { $0 == UInt8(ascii: "/") }) >= path.components.count else { return }
+        json.member("segments") { json in
+            json.array { json in
+                for component in path.components { json.element { $0.string(component.description) } }
+            }
         }
     }
 
@@ -197,7 +225,7 @@ enum ActorDescription {
     ) {
         json.object { json in
             json.member("sequence") { $0.raw(String(entry.sequence)) }
-            json.member("path") { $0.string(entry.path.description) }
+            write(entry.path, &json)
             json.member("kind") { $0.string("\(entry.operation.kind)") }
             json.member("at") { $0.time(entry.recordedAt) }
             if [.step, .rollback].contains(entry.operation.kind) {
@@ -293,8 +321,11 @@ enum ActorDescription {
         }
         guard !failures.isEmpty else { return }
         json.member("failures") { json in
-            json.array { json in
-                for failure in failures { json.element { write(failure.failure, &$0) } }
+            writeObjects(for: failures, &json) { attempt, json in
+                json.member("type") { $0.string(attempt.failure.type) }
+                json.member("message") { $0.string(attempt.failure.message) }
+                json.member("startedAt") { $0.time(attempt.startedAt) }
+                json.member("endedAt") { $0.time(attempt.endedAt) }
             }
         }
     }

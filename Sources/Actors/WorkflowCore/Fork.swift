@@ -14,7 +14,7 @@ public struct Fork: Sendable {
         case end
     }
 
-    private let rule: Rule
+    let rule: Rule
     private let limit: Int
     private var begun = 0
     private var settled = 0

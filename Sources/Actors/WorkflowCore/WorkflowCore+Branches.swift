@@ -9,6 +9,8 @@ extension WorkflowCore {
         var crashes: UInt64 = 0
         /// It only goes over what is recorded, to say how that is undone.
         var isReplayOnly = false
+        /// Orders the branches of a fork as the code declares them.
+        var ordinal = 0
     }
 
     /// Begins the code of a branch, or goes over it once more.
@@ -28,7 +30,17 @@ extension WorkflowCore {
         adopt(node.index, into: node.index)
         branches[node.index] = progress(of: items[Int(fork.index)].branch)
         if isReplayOnly { branches[node.index]?.isReplayOnly = true }
+        enteredBranchCount += 1
+        branches[node.index]?.ordinal = enteredBranchCount
         return node
+    }
+
+    /// The branches of an unfinished join or race that have started, in the order of the code.
+    func enteredBranches(of fork: Node) -> [Node] {
+        items[Int(fork.index)].children.values.compactMap { child in
+            branches[child].map { ($0.ordinal, child) }
+        }
+        .sorted { $0.0 < $1.0 }.map { node($0.1) }
     }
 
     /// Names the branch that everything in a scope belongs to.

@@ -38,6 +38,7 @@ public struct WorkflowCore: Sendable {
     var trunk: Progress
     /// The same of branches that have begun in this life, by their places.
     var branches: [Int32: Progress] = [:]
+    var enteredBranchCount = 0
     public private(set) var nextSequence: UInt64 = 1
     /// What can be undone, by the sequence numbers of its records.
     var dueRollbacks: [UInt64: Int32] = [:]

@@ -182,6 +182,17 @@ struct GoldenTests {
         #expect(try RunRecord.decode(golden) == record)
     }
 
+    @Test func aRunRecordWithOpenOperations() throws {
+        var record = RunRecord(status: .waiting, since: 2, startedAt: 3)
+        record.inputDigest = InputDigest(rawValue: 5)
+        record.openOperations = [ActiveOperation(.race, at: HistoryPath([.name("r")]), .running, count: 2)]
+        let head: [UInt8] = [8, 4, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0]
+        let digest: [UInt8] = [5, 0, 0, 0, 0, 0, 0, 0]
+        let open: [UInt8] = [0, 0, 0, 1, 1, 0, 1, 0x72, 2, 1, 2, 0]
+        #expect(record.encoded() == head + digest + open)
+        #expect(try RunRecord.decode(head + digest + open) == record)
+    }
+
     @Test func foreignVersionsAndTags() {
         #expect(throws: WireError.version(what: "history entry", found: 10, newest: 9)) {
             try HistoryEntry.decode([10] + Self.head.dropFirst() + [6, 1])
@@ -207,7 +218,7 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.head + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 9, newest: 7)) {
+        #expect(throws: WireError.version(what: "run record", found: 9, newest: 8)) {
             try RunRecord.decode([9])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {

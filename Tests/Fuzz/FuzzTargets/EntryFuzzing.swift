@@ -85,6 +85,9 @@ extension FuzzTarget {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
         (run.parent, run.startingChildren, run.inputDigest) = (parent, ["child/a"], InputDigest(rawValue: 5))
         run.pendingCommand = PendingCommand(.restart(input: [0x31]), after: [3, 4])
+        run.openOperations = [
+            ActiveOperation(.step, at: HistoryPath([.name("a")]), .running, count: 2, startedAt: 9)
+        ]
         return run
     }()
 

@@ -64,6 +64,7 @@ struct FuzzTests {
         "WorkflowCore/HistoryPath": "HistoryEntry",
         "WorkflowCore/Run/RunRecord": "RunRecord",
         "WorkflowCore/Run/RunLife": "RunRecord",
+        "WorkflowCore/Run/ActiveOperation": "RunRecord",
         "WorkflowCore/Run/PendingCommand": "RunRecord",
         "WorkflowCore/Run/ParentLink": "ChildCall",
         "WorkflowCore/Run/Parking": "RunRecord",

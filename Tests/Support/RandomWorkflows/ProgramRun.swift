@@ -54,9 +54,11 @@ package struct ProgramRun: Hashable, Sendable {
 
     // MARK: Performing it
 
-    /// - Parameter saved: is given the run as it is stored, each time that it waits.
+    /// - Parameters:
+    ///   - saved: is given the run as it is stored, each time that it waits.
+    ///   - inspected: receives a JSON object with `now`, `actor` and `history` each time that the run is idle.
     /// - Throws: a `Difference`.
-    package func check(saved: ((String) -> Void)? = nil) throws {
+    package func check(saved: ((String) -> Void)? = nil, inspected: ((String) -> Void)? = nil) throws {
         let world = OutsideWorld()
         var node = try RandomNode(self, world)
         var (quiet, given): (Int, [Command]) = (0, [])
@@ -75,6 +77,7 @@ package struct ProgramRun: Hashable, Sendable {
                 continue
             }
             if let saved, let run = node.saved() { saved(run) }
+            if let inspected, let sample = node.inspect() { inspected(sample) }
             if node.hasCrashed { continue }
             guard node.passTime() else { break }
         }

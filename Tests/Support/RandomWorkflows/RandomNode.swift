@@ -170,6 +170,21 @@ struct RandomNode {
         return run.text
     }
 
+    /// The time, description and history that the inspector would receive; nil after a crash.
+    mutating func inspect() -> String? {
+        var documents: [String] = []
+        for operation in [ActorRequest.Operation.describe, .history] {
+            ask("scripted", "a", operation)
+            work()
+            guard case .success(.document(let document))? = answers.all.withLock({ $0[asked] }) else {
+                return nil
+            }
+            documents.append(document.text)
+        }
+        let now = clock.reading().wall.rawValue / 1_000
+        return #"{"now":\#(now),"actor":\#(documents[0]),"history":\#(documents[1])}"#
+    }
+
     mutating func outcome() throws -> Outcome {
         var outcome = Outcome()
         for (kind, key) in [("scripted", "a"), ("peer", "p")] {

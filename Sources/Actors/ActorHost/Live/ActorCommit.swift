@@ -77,7 +77,10 @@ struct ActorCommit {
         for operation in operations { append(operation, to: &body, mayEditState) }
         for operation in last { append(operation, to: &body, mayEditState) }
         if let entry { body.appendPut(.history, number: entry.sequence, scratch.bytes) }
-        if run.isChanged { body.append(.set(.run, run.record.encoded())) }
+        if run.isChanged {
+            if version < .v3 { run.forgetOpenOperations() }
+            body.append(.set(.run, run.record.encoded()))
+        }
         if let wake, wake != self.wake { body.append(.wake(at: wake.stored)) }
         try RecordAdmission(version: version, stored: storedFeature).admit(&body)
         operations.removeAll(keepingCapacity: true)

@@ -251,6 +251,7 @@ public struct RunCore: ~Copyable, Sendable {
         let (status, detail, since) = activity
         record.status = unwinding == nil ? status : .rollingBack
         (record.detail, record.since) = (detail, since)
+        record.openOperations = openOperations
     }
 
     private var activity: (status: RunStatus, detail: String, since: UInt64) {

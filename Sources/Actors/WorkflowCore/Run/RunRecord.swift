@@ -26,7 +26,7 @@ public enum RunStatus: UInt8, Sendable, CaseIterable {
 /// What is stored of a run as a whole, beside its history.
 public struct RunRecord: Hashable, Sendable {
     /// The newest version. A record is written in the oldest version that can hold it.
-    public static let version: UInt8 = 7
+    public static let version: UInt8 = 8
     public static let outputBytesMax = 256 << 10
 
     public var status: RunStatus
@@ -59,6 +59,8 @@ public struct RunRecord: Hashable, Sendable {
     public var parent: ParentLink?
     public var inputDigest = InputDigest.empty
     public var pendingCommand: PendingCommand?
+    /// The structure of unfinished joins and races when the run was last described.
+    public var openOperations: [ActiveOperation] = []
 
     public init(
         status: RunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -90,6 +92,7 @@ public struct RunRecord: Hashable, Sendable {
         if inputDigest != .empty || parent != nil || pendingCommand != nil || !startingChildren.isEmpty {
             version = 7
         }
+        if !openOperations.isEmpty { version = 8 }
         var writer = ByteWriter(capacity: 48)
         writer.byte(version)
         writer.byte(status.rawValue)
@@ -119,6 +122,9 @@ public struct RunRecord: Hashable, Sendable {
         writer.optional(pendingCommand) { $1.write(to: &$0) }
         writer.varint(startingChildren.count)
         for child in startingChildren { writer.string(child) }
+        guard version > 7 else { return writer.bytes }
+        writer.varint(openOperations.count)
+        for operation in openOperations { operation.write(to: &writer) }
         return writer.bytes
     }
 
@@ -166,6 +172,7 @@ public struct RunRecord: Hashable, Sendable {
             startedAt: startedAt, parking: parking, strikes: strikes, steering: steering)
         (record.life, record.output, record.children) = (life, output, children)
         if version > 6 { try record.readVersion7(&reader) }
+        if version > 7 { record.openOperations = try ActiveOperation.readAll(&reader) }
         try reader.finish()
         return record
     }
