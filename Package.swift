@@ -202,6 +202,7 @@ let package = Package(
         core("ClientProtocol", in: "Gateway", ["AccessCore"]),
         core("ClientRouting", in: "Gateway", ["ClientProtocol"]),
         core("SessionCore", in: "Gateway", ["ClientProtocol"]),
+        driver("ReplyChannels", in: "Gateway", ["ClientProtocol"]),
         driver("TLSChannel", in: "Gateway", ["TLSStream", "CApusOpenSSL"] + nio),
         inC("CApusInspector", embedding: "inspector"),
         host("HTTPCalls", in: "Gateway", nio),
@@ -209,7 +210,7 @@ let package = Package(
             "ClientGateway", in: "Gateway",
             [
                 "CApusInspector", "AccessCore", "ClientProtocol", "SessionCore", "TLSChannel", "TLSStream",
-                "CApusOpenSSL", logging,
+                "CApusOpenSSL", "ReplyChannels", logging,
             ] + nio),
 
         // Cluster: many nodes
@@ -234,7 +235,8 @@ let package = Package(
             [
                 "ActorHost", "ConsensusCore", "ConsensusStore", "ControlCore", "PlacementCore",
                 "ReplicationCore", "ReplicationRounds", "PartitionStore", "MeshProtocol", "MeshTransport",
-                "ClusterMembership", "ClientProtocol", "MailboxCore", "MembershipCore", logging, deque,
+                "ClusterMembership", "ClientProtocol", "MailboxCore", "MembershipCore", "AccessCore",
+                "ReplyChannels", logging, deque,
             ]),
 
         // API: what users import

@@ -138,21 +138,28 @@ extension ApusConnection {
             reply(.failure(.actor(refusal)))
             return nil
         }
-        connect()
-        let result = decide { core, now, effects -> Result<UInt64, ClientError> in
-            guard core.status != .closed else { return .failure(.closed) }
-            guard core.ledger.pending.count < configuration.pendingMax else {
-                return .failure(.tooManyRequests(limit: configuration.pendingMax))
-            }
-            let deadline = timeout.map { now + $0 }
-            return .success(
-                core.begin(actor, operation, deadline: deadline, now: now, &effects, reply: reply))
+        let result = begin { core, now, effects in
+            core.begin(actor, operation, deadline: timeout.map { now + $0 }, now: now, &effects, reply: reply)
         }
         switch result {
         case .success(let id): return id
         case .failure(let error):
             reply(.failure(error))
             return nil
+        }
+    }
+
+    /// Starts a request, unless the connection is closed or has too many requests.
+    func begin(
+        _ start: (inout RoutingCore, Duration, inout [RoutingCore.Effect]) -> UInt64
+    ) -> Result<UInt64, ClientError> {
+        connect()
+        return decide { core, now, effects in
+            guard core.status != .closed else { return .failure(.closed) }
+            guard core.ledger.pending.count < configuration.pendingMax else {
+                return .failure(.tooManyRequests(limit: configuration.pendingMax))
+            }
+            return .success(start(&core, now, &effects))
         }
     }
 

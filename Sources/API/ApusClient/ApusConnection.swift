@@ -289,6 +289,7 @@ extension ApusConnection.State {
             case .close(let link):
                 if let socket = sockets.removeValue(forKey: link) { rest.append(.close(socket.channel)) }
             case .answer(let reply, let result): rest.append(.call { reply(result) })
+            case .value(let receive, let value, let position): rest.append(.call { receive(value, position) })
             case .deliver(let subscription, let delivery):
                 rest.append(.call { subscription.deliver(delivery) })
             case .fail(let subscription, let error): rest.append(.call { subscription.fail(error) })

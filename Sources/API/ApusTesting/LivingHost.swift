@@ -178,7 +178,8 @@ final class LivingHost: ActorService {
 
     private func send(_ number: UInt64) {
         let work = state.withLock { state in state.calls[number].map { ($0.request, state.life) } }
-        guard let (request, life) = work else { return }
+        guard case (var request, let life)? = work else { return }
+        request.prepareRetry(after: request.stream?.progress ?? .none)
         let token = life.host.submit(request) { [weak self] result in
             self?.answer(number, result, life.number)
         }

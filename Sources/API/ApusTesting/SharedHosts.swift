@@ -204,7 +204,8 @@ final class SharedHosts: ActorService {
             state.calls[number] = call
             return state.nodes[call.node].map { (call.request, $0.host, call.attempt) }
         }
-        guard let (request, host, attempt) = work else { return }
+        guard case (var request, let host, let attempt)? = work else { return }
+        request.prepareRetry(after: request.stream?.progress ?? .none)
         let token = host.submit(request) { [weak self] result in self?.answer(number, result, attempt) }
         state.withLock { if $0.calls[number]?.attempt == attempt { $0.calls[number]?.token = token } }
     }

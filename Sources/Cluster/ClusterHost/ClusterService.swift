@@ -144,7 +144,9 @@ public final class ClusterService: ActorService {
             switch effect {
             case .reply(let reply, let result): reply(result)
             case .submit(let attempt, let request):
-                let token = host.submit(request) { [self] in ended(attempt, .answered($0), stripe) }
+                let token = host.submit(request) { [self, stream = request.stream] in
+                    ended(attempt, .answered($0), stream, stripe)
+                }
                 decide(stripe) { $0.started(attempt, as: .host(token), &$1) }
             case .forward(let attempt, let request, let node):
                 loop.post { [self] in forward(attempt, request, to: node, stripe) }
@@ -157,18 +159,23 @@ public final class ClusterService: ActorService {
 
     /// On the loop.
     private func forward(_ attempt: CallAttempt, _ request: ActorRequest, to node: NodeID, _ stripe: Int) {
-        guard !isStopped.load(ordering: .relaxed) else { return ended(attempt, .notSent, stripe) }
+        guard !isStopped.load(ordering: .relaxed) else {
+            return ended(attempt, .notSent, request.stream, stripe)
+        }
         let version = maps.formatVersion
         let id = exchange.assumeIsolated { exchange in
             exchange.call(.request(request.readable(at: version)), at: node) { [self] outcome in
-                ended(attempt, outcome.explained(for: request, at: version), stripe)
+                ended(attempt, outcome.explained(for: request, at: version), request.stream, stripe)
             }
         }
         if let id { decide(stripe) { $0.started(attempt, as: .peer(id), &$1) } }
     }
 
-    private func ended(_ attempt: CallAttempt, _ outcome: CallOutcome, _ stripe: Int) {
-        decide(stripe) { $0.ended(attempt, outcome, now: EventLoop.now, &$1) }
+    private func ended(
+        _ attempt: CallAttempt, _ outcome: CallOutcome, _ stream: (any ReplyStream)?, _ stripe: Int
+    ) {
+        let progress = stream?.progress ?? .none
+        decide(stripe) { $0.ended(attempt, outcome, progress: progress, now: EventLoop.now, &$1) }
     }
 }
 

@@ -87,6 +87,36 @@ extension ByteWriter {
         }
     }
 
+    mutating func streamStart(_ start: StreamStart) {
+        signed(Int64(start.credit))
+        optional(start.position) { $0.string($1) }
+    }
+
+    mutating func part(_ part: ReplyPart) {
+        switch part {
+        case .opened: byte(1)
+        case .value(let value, let position):
+            byte(2)
+            blob(value.bytes)
+            optional(position) { $0.string($1) }
+        case .head(let status, let headers):
+            byte(3)
+            varint(status)
+            self.headers(headers)
+        case .bytes(let bytes):
+            byte(4)
+            blob(bytes)
+        }
+    }
+
+    private mutating func headers(_ headers: [RawHeader]) {
+        varint(headers.count)
+        for header in headers {
+            string(header.name)
+            string(header.value)
+        }
+    }
+
     mutating func error(_ error: ActorError) {
         string(error.group)
         string(error.code)
@@ -104,7 +134,7 @@ extension ActorRequest {
     /// The request without the parts that nodes of that format version cannot decode.
     func readable(at version: FormatVersion) -> ActorRequest {
         var request = self
-        if version < .v3 { request.caller = nil }
+        if version < .v3 { (request.caller, request.context, request.stream) = (nil, nil, nil) }
         return request
     }
 }
@@ -112,6 +142,11 @@ extension ActorRequest {
 extension CallOutcome {
     /// A version 1 owner takes newer operations for calls of unknown actions. They succeed after the upgrade.
     func explained(for request: ActorRequest, at version: FormatVersion) -> CallOutcome {
+        if version < .v3, request.stream != nil, case .answered(.failure(let error)) = self,
+            error.is(.streamRequired)
+        {
+            return .answered(.failure(.upgradePending("a streamed reply", needs: .v3)))
+        }
         guard version < .v2, case .answered(.failure(let error)) = self,
             error.is(.actionNotFound)
         else { return self }
@@ -196,6 +231,33 @@ extension ByteReader {
         case 7: return .destroyed
         case let kind: throw .unknown(what: "reply", value: UInt64(kind))
         }
+    }
+
+    mutating func streamStart() throws(WireError) -> StreamStart {
+        let credit = try signed()
+        guard credit.magnitude <= PeerCall.creditMax else { throw .invalid("a stream's credit is too large") }
+        return StreamStart(
+            credit: Int(credit), position: try optional { reader throws(WireError) in try reader.string() })
+    }
+
+    mutating func part() throws(WireError) -> ReplyPart {
+        switch try byte() {
+        case 1: return .opened
+        case 2:
+            let value = try payload()
+            return .value(value, position: try optional { reader throws(WireError) in try reader.string() })
+        case 3: return .head(status: try count("an HTTP status", limit: 999), headers: try headers())
+        case 4: return .bytes(try blob())
+        case let kind: throw .unknown(what: "reply part", value: UInt64(kind))
+        }
+    }
+
+    private mutating func headers() throws(WireError) -> [RawHeader] {
+        var headers: [RawHeader] = []
+        for _ in 0..<(try count("headers", limit: remaining)) {
+            headers.append(RawHeader(try string(), try string()))
+        }
+        return headers
     }
 
     mutating func error() throws(WireError) -> ActorError {

@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
@@ -5,6 +6,9 @@ import ClientProtocol
 /// What a node asks of the one that owns an actor, and no node passes on.
 ///
 ///     version u8 | id varint | kind u8 | what the kind has
+///
+/// Version 2 belongs to format version 3. It appends the context and the start of a streamed reply to a
+/// request, and adds `credit`. A call that needs none of these is still written as version 1.
 package struct PeerCall: Sendable {
     package enum Body: Sendable {
         case request(ActorRequest)
@@ -15,28 +19,46 @@ package struct PeerCall: Sendable {
         /// - Parameter start: nil for a node that does not know what positions are.
         case subscribe(event: String, of: ActorAddress, start: EventStart?)
         case unsubscribe
+        /// The consumer of the call's streamed reply has room for this many more bytes.
+        case credit(Int)
     }
 
-    package static let version: UInt8 = 1
+    package static let version: UInt8 = 2
+    /// Far more than any window, and too little to overflow a sum.
+    static let creditMax = 1 << 30
     static let listMax = 1_000
 
     /// Chosen by the asker, never twice in a process.
     package var id: UInt64
     package var body: Body
+    /// For a request that accepts a streamed reply: the initial credit and position.
+    package var stream: StreamStart?
 
-    package init(id: UInt64, body: Body) {
+    package init(id: UInt64, body: Body, stream: StreamStart? = nil) {
         self.id = id
         self.body = body
+        self.stream = stream
+    }
+
+    private var neededVersion: UInt8 {
+        switch body {
+        case .request(let request): request.context == nil && stream == nil ? 1 : 2
+        case .credit: 2
+        case .abandon, .list, .subscribe, .unsubscribe: 1
+        }
     }
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 128)
-        writer.byte(Self.version)
+        writer.byte(neededVersion)
         writer.varint(id)
         switch body {
         case .request(let request):
             writer.byte(1)
             writer.request(request)
+            guard neededVersion > 1 else { break }
+            writer.optional(request.context) { $0.blob($1.encoded()) }
+            writer.optional(stream) { $0.streamStart($1) }
         case .abandon: writer.byte(2)
         case .list(let kind, let after, let limit):
             writer.byte(3)
@@ -48,16 +70,28 @@ package struct PeerCall: Sendable {
             writer.string(start?.mark(event) ?? event)
             writer.address(actor)
         case .unsubscribe: writer.byte(5)
+        case .credit(let credit):
+            writer.byte(6)
+            writer.varint(credit)
         }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> PeerCall {
         var reader = ByteReader(bytes)
-        let id = try reader.beginning("call between nodes", newest: version)
+        let (version, id) = try reader.beginning("call between nodes", newest: version)
         let body: Body
+        var stream: StreamStart?
         switch try reader.byte() {
-        case 1: body = .request(try reader.request())
+        case 1:
+            var request = try reader.request()
+            if version > 1 {
+                request.context = try reader.optional { reader throws(WireError) in
+                    try RequestContext.decode(try reader.blob())
+                }
+                stream = try reader.optional { reader throws(WireError) in try reader.streamStart() }
+            }
+            body = .request(request)
         case 2: body = .abandon
         case 3:
             let kind = try reader.optional { reader throws(WireError) in try reader.string() }
@@ -67,10 +101,11 @@ package struct PeerCall: Sendable {
             let (event, start) = EventStart.read(try reader.string())
             body = .subscribe(event: event, of: try reader.address(), start: start)
         case 5: body = .unsubscribe
+        case 6 where version > 1: body = .credit(try reader.count("credit", limit: creditMax))
         case let kind: throw .unknown(what: "call between nodes", value: UInt64(kind))
         }
         try reader.finish()
-        return PeerCall(id: id, body: body)
+        return PeerCall(id: id, body: body, stream: stream)
     }
 }
 
@@ -111,9 +146,11 @@ package struct PeerAnswer: Sendable {
         case event(Payload, at: String? = nil, isPartial: Bool = false)
         /// The last of a subscription.
         case ending(ActorError)
+        /// A part of a streamed reply. Only this kind has version 2, and only a version 2 call receives it.
+        case part(ReplyPart)
     }
 
-    package static let version: UInt8 = 1
+    package static let version: UInt8 = 2
     /// The most metadata entries of an error that any release decodes; further entries are not sent.
     static let metadataMax = 256
 
@@ -127,7 +164,7 @@ package struct PeerAnswer: Sendable {
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 128)
-        writer.byte(Self.version)
+        if case .part = body { writer.byte(2) } else { writer.byte(1) }
         writer.varint(id)
         switch body {
         case .reply(let reply):
@@ -147,13 +184,16 @@ package struct PeerAnswer: Sendable {
         case .ending(let error):
             writer.byte(4)
             writer.error(error)
+        case .part(let part):
+            writer.byte(6)
+            writer.part(part)
         }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> PeerAnswer {
         var reader = ByteReader(bytes)
-        let id = try reader.beginning("response between nodes", newest: version)
+        let (version, id) = try reader.beginning("response between nodes", newest: version)
         let body: Body
         switch try reader.byte() {
         case 1: body = .reply(try reader.reply())
@@ -164,6 +204,7 @@ package struct PeerAnswer: Sendable {
             let payload = Payload(try reader.blob())
             let position = try reader.string()
             body = .event(payload, at: position, isPartial: try reader.bool())
+        case 6 where version > 1: body = .part(try reader.part())
         case let kind: throw .unknown(what: "response between nodes", value: UInt64(kind))
         }
         try reader.finish()
@@ -173,11 +214,13 @@ package struct PeerAnswer: Sendable {
 
 extension ByteReader {
     /// The version, then the id.
-    fileprivate mutating func beginning(_ what: String, newest: UInt8) throws(WireError) -> UInt64 {
+    fileprivate mutating func beginning(
+        _ what: String, newest: UInt8
+    ) throws(WireError) -> (version: UInt8, id: UInt64) {
         let found = try byte()
-        guard found == newest else {
+        guard 1...newest ~= found else {
             throw .version(what: what, found: UInt64(found), newest: UInt64(newest))
         }
-        return try varint()
+        return (found, try varint())
     }
 }

@@ -6,6 +6,7 @@ import Logging
 import MeshProtocol
 import MeshTransport
 import PlacementCore
+import ReplyChannels
 
 /// Carries requests to the nodes that own their actors, and performs those of others: one hop, never two.
 /// Lives on the event loop of the mesh.
@@ -22,7 +23,8 @@ actor PeerExchange {
     /// What is done here for one other node.
     private struct Served {
         var subscriptions: [UInt64: SubscriptionID] = [:]
-        /// Answers that the mesh did not take; there are never more than calls and subscriptions.
+        /// Answers that the mesh did not take; at most one for each call and subscription, and a window
+        /// of parts for each stream.
         var unsent: [PeerAnswer] = []
     }
 
@@ -34,6 +36,9 @@ actor PeerExchange {
     private var ledger: PeerLedger<@Sendable (CallOutcome) -> Void>
     private var watching: [UInt64: Watching] = [:]
     private var served: [NodeID: Served] = [:]
+    private var streams = PeerStreams()
+    /// Credits and cancellations that the mesh did not take. A stream would hang or leak without them.
+    private var unsentCalls: [NodeID: [PeerCall]] = [:]
 
     init(_ transport: MeshTransport, host: any ActorService, seed: UInt64, logger: Logger) {
         self.transport = transport
@@ -55,7 +60,13 @@ actor PeerExchange {
             return nil
         }
         let id = ledger.takeID()
-        switch send(PeerCall(id: id, body: body), to: node) {
+        let stream: (any ReplyStream)? = if case .request(let request) = body { request.stream } else { nil }
+        // The router abandons a call whose stream is closed, so only credit is forwarded.
+        let start = stream?.attach { [weak self, loop] signal in
+            guard case .credit(let credit) = signal else { return }
+            loop.post { [weak self] in self?.assumeIsolated { $0.grant(credit, to: id) } }
+        }
+        switch send(PeerCall(id: id, body: body, stream: start), to: node) {
         case .queued: break
         case .invalid(let reason):
             logger.error("cannot forward a request to node \(node.rawValue): \(reason)")
@@ -66,13 +77,30 @@ actor PeerExchange {
             return nil
         }
         ledger.sent(id, to: node, for: then)
+        if let stream { streams.forward(id, to: node, into: stream) }
         return id
     }
 
     /// Nobody waits for the answer any more.
     func abandon(_ id: UInt64) {
         guard let node = ledger.abandon(id) else { return }
-        send(PeerCall(id: id, body: .abandon), to: node)
+        streams.endForwarded(id)
+        sendReliably(PeerCall(id: id, body: .abandon), to: node)
+    }
+
+    private func grant(_ credit: Int, to id: UInt64) {
+        guard let node = streams.node(ofForwarded: id) else { return }
+        sendReliably(PeerCall(id: id, body: .credit(credit)), to: node)
+    }
+
+    private func sendReliably(_ call: PeerCall, to node: NodeID) {
+        if send(call, to: node) == .full { unsentCalls[node, default: []].append(call) }
+    }
+
+    private func finish(_ id: UInt64, at node: NodeID, with result: Result<ActorReply, ActorError>) {
+        guard let then = ledger.answered(id, by: node) else { return }
+        streams.endForwarded(id)
+        then(.answered(result))
     }
 
     /// - Parameters:
@@ -124,7 +152,7 @@ actor PeerExchange {
         let error = ActorError(
             .internalError, "a node cannot decode a forwarded request or its response; see the nodes' logs")
         if frame.kind == ClusterFrames.answer {
-            ledger.answered(id, by: node)?(.answered(.failure(error)))
+            finish(id, at: node, with: .failure(error))
         } else {
             answer(id, .failure(error), to: node)
         }
@@ -132,8 +160,13 @@ actor PeerExchange {
 
     private func answered(_ answer: PeerAnswer, by node: NodeID) {
         switch answer.body {
-        case .reply(let reply): ledger.answered(answer.id, by: node)?(.answered(.success(reply)))
-        case .failure(let error): ledger.answered(answer.id, by: node)?(.answered(.failure(error)))
+        case .reply(let reply): finish(answer.id, at: node, with: .success(reply))
+        case .failure(let error): finish(answer.id, at: node, with: .failure(error))
+        case .part(let part):
+            // This node may have given the call up while the connection stayed open.
+            if !streams.deliver(part, of: answer.id, from: node) {
+                send(PeerCall(id: answer.id, body: .abandon), to: node)
+            }
         case .event(let payload, let position, let isPartial):
             guard let watch = watching[answer.id], watch.node == node else {
                 // The word that nobody listens any more was lost, for want of room in the queue.
@@ -155,6 +188,7 @@ actor PeerExchange {
     func disconnected(_ node: NodeID) {
         lose(node)
         served[node] = nil
+        unsentCalls[node] = nil
     }
 
     /// Ends the calls to and from every node that is not up. A machine without power closes no connection,
@@ -166,6 +200,7 @@ actor PeerExchange {
     /// The node may still be connected, for example while it joins, so it is told which of its calls ended.
     private func lose(_ node: NodeID) {
         let loss = ledger.lose(node)
+        streams.lose(node)
         for then in loss.outgoing { then(.lost) }
         for (id, watch) in watching.filter({ $0.value.node == node }).sorted(by: { $0.key < $1.key }) {
             watching[id] = nil
@@ -191,8 +226,9 @@ actor PeerExchange {
     private func perform(_ call: PeerCall, for node: NodeID) {
         let id = call.id
         switch call.body {
-        case .request(let request):
+        case .request(var request):
             guard hasRoom(for: node) else { return answer(id, .failure(.overloaded), to: node) }
+            if let start = call.stream { request.stream = serveStream(id, start, for: node) }
             // The host refuses what this node does not own; it is never passed on.
             let token = host.submit(request) { [weak self, loop] result in
                 loop.post { [weak self] in self?.assumeIsolated { $0.performed(id, result, for: node) } }
@@ -200,7 +236,9 @@ actor PeerExchange {
             ledger.serve(id, for: node, as: token)
         case .abandon:
             guard let token = ledger.endServing(id, for: node) else { return }
+            streams.endServed(id, for: node)
             host.abandon(token)
+        case .credit(let credit): streams.channel(id, for: node)?.grant(credit)
         case .list(let kind, let after, let limit):
             guard hasRoom(for: node) else { return answer(id, .failure(.overloaded), to: node) }
             list(id, kind: kind, after: after, limit: limit, for: node)
@@ -212,12 +250,25 @@ actor PeerExchange {
         }
     }
 
+    private func serveStream(_ id: UInt64, _ start: StreamStart, for node: NodeID) -> ReplyChannel {
+        let channel = ReplyChannel(start) { [weak self, loop] part in
+            loop.post { [weak self] in self?.assumeIsolated { $0.produced(part, of: id, for: node) } }
+        }
+        streams.serve(id, for: node, with: channel)
+        return channel
+    }
+
+    private func produced(_ part: ReplyPart, of id: UInt64, for node: NodeID) {
+        if streams.channel(id, for: node) != nil { answer(id, .part(part), to: node) }
+    }
+
     private func hasRoom(for node: NodeID) -> Bool {
         ledger.mayServe(node, subscriptions: served[node]?.subscriptions.count ?? 0)
     }
 
     private func performed(_ id: UInt64, _ result: Result<ActorReply, ActorError>, for node: NodeID) {
         guard ledger.endServing(id, for: node) != nil else { return }
+        streams.endServed(id, for: node)
         switch result {
         case .success(let reply): answer(id, .reply(reply), to: node)
         case .failure(let error): answer(id, .failure(error), to: node)
@@ -298,6 +349,10 @@ actor PeerExchange {
 
     /// Tries again to send what the mesh did not take.
     func ticked() {
+        for (node, calls) in unsentCalls {
+            unsentCalls[node] = nil
+            for call in calls { sendReliably(call, to: node) }
+        }
         for node in served.keys.sorted() {
             guard let unsent = served[node]?.unsent, !unsent.isEmpty else { continue }
             let sent = unsent.prefix { trySend($0, to: node) }

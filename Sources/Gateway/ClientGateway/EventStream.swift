@@ -7,7 +7,7 @@ import SessionCore
 /// standard describes under "Server-sent events".
 ///
 /// It belongs to an `HTTPConnectionHandler`, which writes what gathers here, and stays on its event loop.
-final class EventStream {
+final class EventStream: StreamedBody {
     /// Why no more events come.
     enum Ending {
         /// The host has none, or cannot tell them now. A client that asks again is told why.
@@ -50,6 +50,11 @@ final class EventStream {
         subscriptions.subscribed(asked, as: subscription)
     }
 
+    var acceptsComment: Bool { true }
+
+    /// The client reconnects after any end, and receives the error then.
+    func fail(with error: ActorError) -> Bool { true }
+
     /// Nobody reads any more.
     func end() {
         for subscription in subscriptions.hosted { gateway.service.unsubscribe(subscription) }
@@ -77,23 +82,13 @@ final class EventStream {
 
     private func append(_ event: EventDelivery) {
         let before = output.readableBytes
-        if let position = event.position { output.writeString("id: \(position)\n") }
-        // A line of the stream ends with the first of these bytes, and JSON may have them between its parts.
-        let lines = WrittenDate.asText(event.payload.bytes).split(omittingEmptySubsequences: true) {
-            $0 == 0x0A || $0 == 0x0D
-        }
-        for line in lines {
-            output.writeString("data: ")
-            output.writeBytes(line)
-            output.writeString("\n")
-        }
-        output.writeString("\n")
+        output.writeEvent(json: event.payload.bytes, id: event.position)
         outbound.wrote(bytes: output.readableBytes - before)
         outputEvents += 1
     }
 
     /// What has gathered; nil if there is nothing.
-    func takeOutput() -> (bytes: ByteBuffer, events: Int)? {
+    func takeOutput() -> (bytes: ByteBuffer, units: Int)? {
         guard outputEvents > 0 else { return nil }
         defer { (output, outputEvents) = (ByteBuffer(), 0) }
         return (output, outputEvents)
@@ -101,8 +96,8 @@ final class EventStream {
 
     /// So much has reached the socket: what was paused goes on.
     /// - Returns: false if the host does not go on.
-    func written(bytes: Int, events: Int) -> Bool {
-        outbound.flushed(bytes: bytes, frames: events)
+    func written(bytes: Int, units: Int) -> Bool {
+        outbound.flushed(bytes: bytes, frames: units)
         for asked in subscriptions.renewals(outbound) {
             do throws(ActorError) { try subscribe(asked) } catch { return false }
         }

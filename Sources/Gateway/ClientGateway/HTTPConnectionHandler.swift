@@ -4,6 +4,7 @@ import ClientProtocol
 import Logging
 import NIOCore
 import NIOHTTP1
+import ReplyChannels
 import SessionCore
 
 /// Told to every connection when the node begins to shut down.
@@ -20,7 +21,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case receiving(HTTPExchange)
         case answering(HTTPExchange)
         /// The answer goes on until the client leaves.
-        case streaming(EventStream, keepAlive: Bool)
+        case streaming(any StreamedBody, keepAlive: Bool)
         /// The answer is written but for its end, which waits for the client to read.
         case finishing(Ending)
         /// The last answer is out; what still comes is thrown away until the client closes.
@@ -57,7 +58,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         // Both closures are let go when the connection ends or is upgraded (`handlerRemoved`).
         activity.activity = { [unowned self] unfinished in self.activityNow(unfinished) }
         activity.watch.onClose = { [unowned self] reason in self.deadlinePassed(reason) }
-        activity.watch.onPing = { [unowned self] in self.write(EventStream.comment, events: 0) }
+        activity.watch.onPing = { [unowned self] in self.streamWasIdle() }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -77,9 +78,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     private func letGo() {
-        if case .answering(let exchange) = phase, let token = exchange.token {
-            gateway.service.abandon(token)
-        }
+        if case .answering(let exchange) = phase { exchange.abandon(at: gateway.service) }
         if case .streaming(let stream, _) = phase { stream.end() }
         phase = .closed
     }
@@ -160,6 +159,15 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private func submit(_ request: ActorRequest, _ exchange: HTTPExchange, _ verdict: KindVerdict) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let number = exchange.number
+        var request = request
+        request.context = RequestContext(trace: exchange.trace)
+        if request.operation.mayStream {
+            let position = exchange.lastEventID.flatMap { ReplyPart.isValid(position: $0) ? $0 : nil }
+            exchange.channel = ReplyChannel(StreamStart(position: position)) { [inbox] part in
+                inbox.post(.part(id: number, part), to: receiver)
+            }
+            request.stream = exchange.channel
+        }
         let token: RequestToken
         do throws(ActorError) {
             token = try gateway.submit(request, showing: exchange.pass, from: self.address, verdict: verdict)
@@ -203,10 +211,13 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     func receive(_ delivery: Delivery) {
         if case .event(let id, let pauses, let event) = delivery { return receive(event, id, pauses) }
+        if case .streaming(let body as ReplyBody, _) = phase { return receive(delivery, for: body) }
         guard case .answering(let exchange) = phase else { return }
         switch delivery {
+        case .part(let id, let part): if id == exchange.number { beginBody(exchange, with: part) }
         case .reply(let id, let result):
             guard id == exchange.number else { return }
+            exchange.channel.take()?.close()
             switch result.flatMap(\.readable) {
             case .success(let reply): answer(exchange.answer(with: reply))
             case .failure(let error):
@@ -238,7 +249,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     func burstEnded() {
         guard case .streaming(let stream, _) = phase, let output = stream.takeOutput() else { return }
-        write(output.bytes, events: output.events)
+        write(output.bytes, units: output.units)
     }
 
     /// Writes the answer to the exchange under way. `closing`: the connection cannot be used after it.
@@ -328,7 +339,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.Subscribing, _ other: ActorAddress?,
         _ verdict: KindVerdict
     ) {
-        guard let context else { return }
+        guard context != nil else { return }
         guard !isStopping else { return answer(HTTPAnswer(.stopping)) }
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let stream = EventStream(gateway, inbox, showing: exchange.pass, deliveringTo: receiver)
@@ -340,16 +351,48 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             exchange.refusal = error
             return submit(exchange, other, .describe)
         }
-        phase = .streaming(
-            stream, keepAlive: exchange.keepAlive && !exchange.isHTTP10 && exchange.method != .HEAD)
-        context.write(wrapOutboundOut(.head(HTTPAnswer.eventStreamHead(for: exchange))), promise: nil)
+        begin(stream, head: HTTPAnswer.eventStreamHead(for: exchange), exchange)
+    }
+
+    private func begin(_ body: any StreamedBody, head: HTTPResponseHead, _ exchange: HTTPExchange) {
+        phase = .streaming(body, keepAlive: exchange.keepAlive && head.version == .http1_1)
+        context?.write(wrapOutboundOut(.head(head)), promise: nil)
         if exchange.method == .HEAD { return endStream() }
-        // Clients hear at once that the stream has begun.
-        write(EventStream.comment, events: 0)
+        if isStopping { return endStream(.moved) }
+        // Some clients report the head only together with the first bytes of the body.
+        write(body.acceptsComment ? EventStream.comment : ByteBuffer(), units: 0)
+    }
+
+    private func beginBody(_ exchange: HTTPExchange, with part: ReplyPart) {
+        let body = ReplyBody(exchange, rawHeaders: nil, service: gateway.service)
+        begin(body, head: HTTPAnswer.eventStreamHead(for: exchange), exchange)
+    }
+
+    private func receive(_ delivery: Delivery, for body: ReplyBody) {
+        switch delivery {
+        case .part(body.exchange.number, let part):
+            guard body.pass.isStillGood(at: gateway.access) else { return endStream(.tokenUnknown) }
+            body.append(part)
+        case .reply(body.exchange.number, let result):
+            body.exchange.token = nil
+            switch result {
+            case .success(let reply):
+                body.finish(with: reply)
+                endStream()
+            case .failure(let error): endStream(error)
+            }
+        default: break
+        }
+    }
+
+    private func streamWasIdle() {
+        guard case .streaming(let body, _) = phase else { return }
+        guard body.pass.isStillGood(at: gateway.access) else { return endStream(.tokenUnknown) }
+        if body.acceptsComment { write(EventStream.comment, units: 0) }
     }
 
     private func receive(_ event: EventDelivery, _ id: UInt64, _ pauses: Int) {
-        guard case .streaming(let stream, _) = phase else { return }
+        guard case .streaming(let stream as EventStream, _) = phase else { return }
         guard stream.pass.isStillGood(at: gateway.access) else { return endStream() }
         switch stream.take(event, id: id, pauses: pauses) {
         case nil: break
@@ -360,20 +403,20 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         }
     }
 
-    private func write(_ bytes: ByteBuffer, events: Int) {
+    private func write(_ bytes: ByteBuffer, units: Int) {
         guard case .streaming = phase, let context else { return }
         let written = context.eventLoop.makePromise(of: Void.self)
         let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
-        let count = events > 0 ? bytes.readableBytes : 0
-        written.futureResult.whenSuccess { bound.value.streamed(bytes: count, events: events) }
+        let count = units > 0 ? bytes.readableBytes : 0
+        written.futureResult.whenSuccess { bound.value.streamed(bytes: count, units: units) }
         activity.watch.noteWrite(pending: true)
         activity.watch.note(.streaming)
         context.writeAndFlush(wrapOutboundOut(.body(.byteBuffer(bytes))), promise: written)
     }
 
-    private func streamed(bytes: Int, events: Int) {
+    private func streamed(bytes: Int, units: Int) {
         guard case .streaming(let stream, _) = phase else { return }
-        let goesOn = stream.written(bytes: bytes, events: events)
+        let goesOn = stream.written(bytes: bytes, units: units)
         if stream.isWritten {
             activity.watch.noteWrite(pending: false)
         } else {
@@ -383,10 +426,16 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     /// Ends the answer. A browser asks again by itself, and is told then if there is nothing any more.
-    private func endStream() {
+    private func endStream(_ error: ActorError? = nil) {
         guard case .streaming(let stream, let keepAlive) = phase else { return }
-        if let output = stream.takeOutput() { write(output.bytes, events: output.events) }
+        let isComplete = error.map(stream.fail) ?? true
+        if let output = stream.takeOutput() { write(output.bytes, units: output.units) }
         stream.end()
+        guard isComplete else {
+            phase = .closed
+            context?.close(promise: nil)
+            return
+        }
         phase = .finishing(Ending(keepAlive: keepAlive && !isStopping, lingers: false))
         finish()
     }
@@ -410,7 +459,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case is GatewayStopping:
             isStopping = true
             if case .idle = phase { context.close(promise: nil) }
-            if case .streaming = phase { endStream() }
+            if case .streaming = phase { endStream(.moved) }
         case ChannelEvent.inputClosed:
             if case .finishing(var ending) = phase {
                 ending.keepAlive = false

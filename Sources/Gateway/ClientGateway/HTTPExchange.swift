@@ -1,7 +1,9 @@
+import AccessCore
 import ApusIdentifiers
 import ClientProtocol
 import NIOCore
 import NIOHTTP1
+import ReplyChannels
 import Synchronization
 import TimeAndChance
 
@@ -19,6 +21,7 @@ final class HTTPExchange {
     let timeLeft: String?
     /// What a browser has of the events that it asks for again.
     let lastEventID: String?
+    let trace: TraceContext?
     let expectsContinue: Bool
     /// What a client shows to be let in: a header, or `access_token=` in the query, because a browser's event
     /// stream sends no headers.
@@ -34,6 +37,8 @@ final class HTTPExchange {
     var body = ByteBuffer()
     /// What to abandon if the client goes away.
     var token: RequestToken?
+    /// Receives the parts of a streamed reply; nil if the operation never has one.
+    var channel: ReplyChannel?
     /// The answer comes only when some message is completed.
     var waits = false
     /// There is no actor whose key ends with the last part of the path, so that part says what is asked for.
@@ -52,6 +57,7 @@ final class HTTPExchange {
         idempotencyKey = head.headers.first(name: "idempotency-key")
         timeLeft = head.headers.first(name: "x-time-left-ms")
         lastEventID = head.headers.first(name: "last-event-id")
+        trace = Self.trace(head.headers)
         var pass = peer
         pass.show(Self.accessToken(head))
         self.pass = pass
@@ -77,6 +83,18 @@ final class HTTPExchange {
             route = .failure(error)
             bodyBytesMax = configuration.bodyBytesMax
         }
+    }
+
+    /// Tells the service that the client no longer waits for the reply.
+    func abandon(at service: any ActorService) {
+        channel.take()?.close()
+        if let token = token.take() { service.abandon(token) }
+    }
+
+    private static func trace(_ headers: HTTPHeaders) -> TraceContext? {
+        let parents = headers["traceparent"]
+        guard parents.count == 1 else { return nil }
+        return TraceContext(traceparent: parents[0], tracestate: headers["tracestate"].joined(separator: ","))
     }
 
     static func accessToken(_ head: HTTPRequestHead) -> String? {
@@ -320,6 +338,7 @@ struct HTTPAnswer {
         headers.add(
             name: "access-control-allow-headers",
             value: "Authorization, Content-Type, Idempotency-Key, Last-Event-ID, X-Request-Id, X-Time-Left-Ms"
+                + ", Traceparent, Tracestate"
         )
         headers.add(name: "access-control-allow-private-network", value: "true")
         headers.add(name: "access-control-max-age", value: "600")

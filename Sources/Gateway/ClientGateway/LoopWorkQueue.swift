@@ -5,6 +5,8 @@ import Synchronization
 /// What other threads bring to a connection.
 enum Delivery: Sendable {
     case reply(id: UInt64, Result<ActorReply, ActorError>)
+    /// A part of the streamed reply to a request.
+    case part(id: UInt64, ReplyPart)
     /// Of a subscription, and how often that had been paused when it was made.
     case event(id: UInt64, pauses: Int, EventDelivery)
     case verdict(KindVerdict, then: NIOLoopBound<(KindVerdict) -> Void>)

@@ -4,6 +4,7 @@ import ClientProtocol
 import Logging
 import NIOCore
 import NIOWebSocket
+import ReplyChannels
 import SessionCore
 
 /// Serves the frames of one WebSocket: does what `ClientSession` decides, and writes once per burst.
@@ -42,6 +43,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     private var outputFrames = 0
     private var isReadPending = false
     private var mapQuestions: [UInt64: Task<Void, Never>] = [:]
+    /// The channels of the requests that accept a streamed reply.
+    private var channels: [UInt64: ReplyChannel] = [:]
+    private lazy var connectionID = session.session.map(ConnectionID.init(hashing:))
     var isInBurst = false
     private var isReading = false
     /// A kind decides about a frame. The connection reads no more, and later frames keep their order.
@@ -100,6 +104,8 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         for subscription in remains.subscriptions { gateway.service.unsubscribe(subscription) }
         for question in mapQuestions.values { question.cancel() }
         mapQuestions = [:]
+        for channel in channels.values { channel.close() }
+        channels = [:]
         pauseTimer.take()?.cancel()
     }
 
@@ -169,13 +175,15 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
 
     private func perform(_ frame: ClientFrame, bytes: Int) {
         if case .hello(_, _, let token?) = frame, !session.isGreeted { pass.show(token) }
+        if case .cancel(let id) = frame { channels.removeValue(forKey: id)?.close() }
         switch session.received(frame, bytes: bytes) {
         case .nothing: break
         case .send(let frame): append(frame)
-        case .submit(let id, let request):
+        case .submit(let id, var request):
+            if case .request(_, let frame) = frame { prepare(&request, id: id, from: frame) }
             awaitsVerdict = gateway.access.askKind(
                 of: request.target, about: .init(request.operation), pass,
-                reply: inbox.verdictHandler(for: self) { self.submit(request, id: id, $0) })
+                reply: inbox.verdictHandler(for: self) { [request] in self.submit(request, id: id, $0) })
             if !awaitsVerdict { submit(request, id: id, .notAsked) }
         case .subscribe(let asked):
             let then = { [self] in if subscribe(asked, $0) { append(.subscribed(id: asked.id)) } }
@@ -191,6 +199,16 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         }
     }
 
+    private func prepare(_ request: inout ActorRequest, id: UInt64, from frame: RequestFrame) {
+        request.context = RequestContext(connection: connectionID, trace: frame.trace)
+        guard frame.credit != nil else { return }
+        let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
+        channels[id] = ReplyChannel(StreamStart(position: frame.after)) { [inbox] part in
+            inbox.post(.part(id: id, part), to: receiver)
+        }
+        request.stream = channels[id]
+    }
+
     private func submit(_ request: ActorRequest, id: UInt64, _ verdict: KindVerdict) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         do throws(ActorError) {
@@ -202,8 +220,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         } catch {
             // With a newer token the client asks again, over another connection.
             if pass.hasExpired(by: error) { return close(.tokenIsOver) }
-            _ = session.replied(id: id)
-            append(.error(id: id, error))
+            finish(id, .failure(error))
         }
     }
 
@@ -236,6 +253,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     private func renewSubscriptions() {
         guard phase == .open else { return }
         for asked in session.renewals() { _ = subscribe(asked, .allowed) }
+        sendStreams()
         if outputFrames > 0 { flush() }
     }
 
@@ -257,11 +275,11 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         guard phase == .open else { return }
         switch delivery {
         case .reply(let id, let result):
-            guard session.replied(id: id) else { return }
-            switch result {
-            case .success(let reply): append(.reply(id: id, reply))
-            case .failure(let error): append(.error(id: id, error))
-            }
+            guard session.streams.contains(id) else { return finish(id, result) }
+            session.streams.finish(id, with: result)
+        case .part(let id, .value(let value, let position)):
+            session.streams.append(value, position: position, to: id)
+        case .part(let id, _): if session.streamOpened(id: id) { append(.opened(id: id)) }
         case .event(let id, let pauses, let event):
             guard pass.isStillGood(at: gateway.access) else { return close(.tokenIsOver) }
             if let ending = event.ending {
@@ -298,6 +316,28 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
 
     func burstEnded() { flush() }
 
+    private func finish(_ id: UInt64, _ result: Result<ActorReply, ActorError>) {
+        channels.removeValue(forKey: id)?.close()
+        guard session.replied(id: id) else { return }
+        switch result {
+        case .success(let reply): append(.reply(id: id, reply))
+        case .failure(let error): append(.error(id: id, error))
+        }
+    }
+
+    /// Streams use only half of the output budget, so that they never pause reading or crowd out events.
+    private func sendStreams() {
+        while phase == .open, session.outbound.isLow, let next = session.streams.next() {
+            switch next {
+            case .end(let id, let result): finish(id, result)
+            case .value(let id, let frame, let cost):
+                guard pass.isStillGood(at: gateway.access) else { return close(.tokenIsOver) }
+                append(frame)
+                channels[id]?.consumed(cost)
+            }
+        }
+    }
+
     // MARK: Output
 
     private func append(_ frame: ServerFrame) {
@@ -323,6 +363,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     /// Writes what has gathered. During a read the frames wait for its end, so that they leave together.
     private func flush() {
         guard let context, !isReading, phase != .closed else { return }
+        sendStreams()
         if outputFrames > 0 {
             let bytes = output.readableBytes, frames = outputFrames
             let buffer = output
@@ -407,7 +448,12 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         switch event {
         case is GatewayStopping:
             session.stop()
-            closeIfDrained()
+            // Clients resume their streams at another node.
+            for id in session.streams.openIDs {
+                if let token = session.token(of: id) { gateway.service.abandon(token) }
+                finish(id, .failure(.moved))
+            }
+            flush()
         case ChannelEvent.inputClosed:
             phase = .closed
             context.close(promise: nil)

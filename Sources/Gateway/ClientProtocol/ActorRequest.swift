@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 
 /// One JSON value as UTF-8 bytes, checked to be well-formed by whoever brought it in.
@@ -63,6 +64,10 @@ public struct ActorRequest: Sendable {
     public var assumedEpoch: Epoch?
     /// The authenticated sender, to whom an idempotency key is bound; nil if the sender is not known.
     public var caller: String?
+    /// The origin of the request, which the actor's code sees; nil if no client sent it.
+    public var context: RequestContext?
+    /// Receives the values of a streamed reply; nil if the client can receive only one value.
+    public var stream: (any ReplyStream)?
 
     public init(
         target: ActorAddress, operation: Operation, identity: RequestIdentity? = nil,
@@ -141,7 +146,7 @@ public protocol ActorService: Sendable {
     var virtualTime: UInt64? { get }
 
     /// Performs a request. `reply` is called exactly once, on any thread, and never before everything that
-    /// the reply tells is durable (R17).
+    /// the reply tells is durable (R17). A reply with many values yields them to `request.stream` first.
     /// - Returns: a token for `abandon`.
     @discardableResult
     func submit(

@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 
 /// The wire protocol between clients and nodes: names and limits that both sides share.
@@ -34,6 +35,8 @@ public enum ClientFrame: Hashable, Sendable {
     case unsubscribe(id: UInt64)
     /// Says that nobody waits for the reply to `id` any more.
     case cancel(id: UInt64)
+    /// Allows the node to send that many more values of the streamed reply to `id`.
+    case credit(id: UInt64, UInt64)
     /// Asks where actors live: what has changed after that version of the map (nil: everything), as soon as
     /// there is something, or that time is over. Since version 2.
     case map(id: UInt64, after: UInt64?, waitMillis: UInt64)
@@ -66,6 +69,11 @@ public struct RequestFrame: Hashable, Sendable {
     /// The client takes the node for the actor's owner in this epoch of its partition, and goes elsewhere if
     /// it is told a newer one; nil: the node is to pass the request on.
     public var epoch: Epoch?
+    /// The number of values that the client can receive; nil if it does not accept a streamed reply.
+    public var credit: UInt64?
+    /// The position after which a streamed reply resumes.
+    public var after: String?
+    public var trace: TraceContext?
 
     public init(
         target: ActorAddress, operation: Operation, sequence: UInt64? = nil, acknowledged: UInt64 = 0,
@@ -107,6 +115,8 @@ extension ClientFrame {
                 after: try envelope.optionalString(.after, bytes))
         case "unsubscribe": return .unsubscribe(id: try envelope.integer(.id, bytes))
         case "cancel": return .cancel(id: try envelope.integer(.id, bytes))
+        case "credit":
+            return .credit(id: try envelope.integer(.id, bytes), try envelope.integer(.credit, bytes))
         case "map":
             return .map(
                 id: try envelope.integer(.id, bytes), after: try envelope.optionalInteger(.after, bytes),
@@ -143,6 +153,10 @@ extension ClientFrame {
             JSONWriter.append(raw: "}", to: &bytes)
         case .unsubscribe(let id): Self.append(type: "unsubscribe", id: id, to: &bytes)
         case .cancel(let id): Self.append(type: "cancel", id: id, to: &bytes)
+        case .credit(let id, let credit):
+            JSONWriter.appendHead(type: "credit", id: id, to: &bytes)
+            RequestFrame.append("credit", credit, to: &bytes)
+            JSONWriter.append(raw: "}", to: &bytes)
         case .map(let id, let after, let waitMillis):
             JSONWriter.appendHead(type: "map", id: id, to: &bytes)
             if let after { RequestFrame.append("after", after, to: &bytes) }
@@ -167,6 +181,11 @@ extension RequestFrame {
         acknowledged = sequence == nil ? 0 : acked
         timeLeftMillis = try envelope.optionalInteger(.timeLeftMs, bytes)
         epoch = try envelope.optionalInteger(.epoch, bytes).map { Epoch(rawValue: $0) }
+        credit = try envelope.optionalInteger(.credit, bytes)
+        after = credit == nil ? nil : try envelope.optionalString(.after, bytes)
+        if let parent = envelope[.traceparent]?.string(in: bytes) {
+            trace = TraceContext(traceparent: parent, tracestate: envelope[.tracestate]?.string(in: bytes))
+        }
         switch type {
         case "call":
             operation = .call(
@@ -230,16 +249,23 @@ extension RequestFrame {
         }
         if let timeLeftMillis { Self.append("timeLeftMs", timeLeftMillis, to: &bytes) }
         if let epoch { Self.append("epoch", epoch.rawValue, to: &bytes) }
+        if let credit { Self.append("credit", credit, to: &bytes) }
+        Self.append("after", text: after, to: &bytes)
+        Self.append("traceparent", text: trace?.traceparent, to: &bytes)
+        Self.append("tracestate", text: trace?.tracestate, to: &bytes)
         JSONWriter.append(raw: "}", to: &bytes)
     }
 
     private static func append(_ options: MessageOptions, to bytes: inout [UInt8]) {
         if options.delayMillis > 0 { append("delayMs", options.delayMillis, to: &bytes) }
         if options.priority > 0 { append("priority", UInt64(options.priority), to: &bytes) }
-        if let key = options.deduplicationKey {
-            JSONWriter.append(raw: ",\"dedupKey\":", to: &bytes)
-            JSONWriter.append(string: key, to: &bytes)
-        }
+        append("dedupKey", text: options.deduplicationKey, to: &bytes)
+    }
+
+    private static func append(_ name: String, text: String?, to bytes: inout [UInt8]) {
+        guard let text else { return }
+        JSONWriter.append(raw: ",\"\(name)\":", to: &bytes)
+        JSONWriter.append(string: text, to: &bytes)
     }
 
     fileprivate static func append(_ name: String, _ number: UInt64, to bytes: inout [UInt8]) {

@@ -34,7 +34,7 @@ struct Envelope {
         case type, id, version, session, node, kind, key, action, queue, event, input, body, payload
         case seq, acked, timeoutMs, ifAbsent, output, document, accepted, completed, timedOut, created
         case destroyed, subscribed, error, delayMs, priority, dedupKey
-        case timeLeftMs, epoch, after, waitMs, at, token
+        case timeLeftMs, epoch, after, waitMs, at, token, credit, value, traceparent, tracestate
 
         /// The name on the wire is the name of the case.
         var name: String {
@@ -74,6 +74,10 @@ struct Envelope {
             case .waitMs: "waitMs"
             case .at: "at"
             case .token: "token"
+            case .credit: "credit"
+            case .value: "value"
+            case .traceparent: "traceparent"
+            case .tracestate: "tracestate"
             }
         }
     }
@@ -148,9 +152,11 @@ struct Envelope {
         case (5, UInt8(ascii: "a")): bytes[name.lowerBound + 1] == UInt8(ascii: "c") ? .acked : .after
         case (5, UInt8(ascii: "q")): .queue
         case (5, UInt8(ascii: "t")): .token
+        case (5, UInt8(ascii: "v")): .value
         case (5, _): fiveLetters(second: bytes[name.lowerBound + 1])
         case (6, UInt8(ascii: "a")): .action
         case (6, UInt8(ascii: "w")): .waitMs
+        case (6, UInt8(ascii: "c")): .credit
         case (6, _): .output
         case (7, UInt8(ascii: "s")): .session
         case (7, UInt8(ascii: "v")): .version
@@ -165,8 +171,10 @@ struct Envelope {
         case (9, UInt8(ascii: "t")): .timeoutMs
         case (9, UInt8(ascii: "c")): .completed
         case (9, _): .destroyed
-        case (10, UInt8(ascii: "t")): .timeLeftMs
+        case (10, UInt8(ascii: "t")):
+            bytes[name.lowerBound + 1] == UInt8(ascii: "i") ? .timeLeftMs : .tracestate
         case (10, _): .subscribed
+        case (11, _): .traceparent
         default: nil
         }
     }

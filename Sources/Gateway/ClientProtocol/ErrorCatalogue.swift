@@ -266,6 +266,14 @@ extension ActorError.Code {
     public static let unknownJoinToken = Self(
         "cluster.unknown_token", 404, "Find its ID with `apus cluster token list`.")
 
+    /// The action returns a stream, and the client asked for a single value.
+    public static let streamRequired = Self(
+        "stream.required", 400, "Call it as a stream, with a client that supports streams.")
+    /// A failover or a lost connection interrupted a stream whose last value had no position.
+    public static let streamInterrupted = Self(
+        "stream.interrupted", 503, retry: .later,
+        "Start the stream again. Yield values with positions so that clients resume automatically.")
+
     /// All codes of this release.
     public static let all: [Self] = [
         actorNotFound, kindNotFound, actionNotFound, validationFailed, duplicateKey, actorDestroyed,
@@ -282,6 +290,6 @@ extension ActorError.Code {
         notMember, notOwner, actorMoved, nodeUnavailable, nodeCutOff, nodeStandstill, backupBusy,
         clusterUnavailable, upgradePending, invalidClusterCommand, clusterCommandRefused,
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,
-        unknownPartition, unknownJoinToken,
+        unknownPartition, unknownJoinToken, streamRequired, streamInterrupted,
     ]
 }

@@ -39,7 +39,7 @@ extension ServerFrame {
     /// that is not known.
     public static func failure(of bytes: [UInt8], _ error: FrameError) -> ServerFrame? {
         let head = FrameHead(bytes.span)
-        guard let id = head.id, head.type == "reply" || head.type == "event" else { return nil }
+        guard let id = head.id, ["reply", "event", "value"].contains(head.type) else { return nil }
         return .error(id: id, .unreadable("\(error)"))
     }
 

@@ -41,6 +41,9 @@ package struct OperationTraits: Sendable {
 }
 
 extension ActorRequest.Operation {
+    /// Whether the reply can have many values.
+    package var mayStream: Bool { if case .action = self { true } else { false } }
+
     /// The table of operations.
     package var traits: OperationTraits {
         switch self {

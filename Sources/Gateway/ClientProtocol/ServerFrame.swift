@@ -13,6 +13,10 @@ public enum ServerFrame: Hashable, Sendable {
     /// An event for the subscription `id`. With `at`, a later subscription can go on behind it.
     case event(id: UInt64, name: String, payload: Payload, at: String? = nil)
     case pong(id: UInt64)
+    /// The request `id` was accepted as a stream.
+    case opened(id: UInt64)
+    /// A value of the streamed reply to `id`. With `at`, a later request can resume after it.
+    case value(id: UInt64, Payload, at: String? = nil)
 }
 
 extension ServerFrame {
@@ -44,6 +48,15 @@ extension ServerFrame {
             }
             JSONWriter.append(raw: ",\"payload\":", to: &bytes)
             bytes.append(contentsOf: payload.bytes)
+        case .opened(let id): JSONWriter.appendHead(type: "opened", id: id, to: &bytes)
+        case .value(let id, let value, let position):
+            JSONWriter.appendHead(type: "value", id: id, to: &bytes)
+            if let position {
+                JSONWriter.append(raw: ",\"at\":", to: &bytes)
+                JSONWriter.append(string: position, to: &bytes)
+            }
+            JSONWriter.append(raw: ",\"value\":", to: &bytes)
+            bytes.append(contentsOf: value.bytes)
         case .pong(let id):
             JSONWriter.appendHead(type: "pong", id: id, to: &bytes)
         }
@@ -92,6 +105,11 @@ extension ServerFrame {
         case "welcome":
             return .welcome(
                 version: try envelope.integer(.version, bytes), node: try envelope.string(.node, bytes))
+        case "opened": return .opened(id: try envelope.integer(.id, bytes))
+        case "value":
+            return .value(
+                id: try envelope.integer(.id, bytes), try envelope.payload(.value, bytes),
+                at: try envelope.optionalString(.at, bytes))
         case "pong": return .pong(id: try envelope.integer(.id, bytes))
         default: throw .unknownType(type)
         }

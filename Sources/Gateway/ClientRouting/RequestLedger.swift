@@ -9,6 +9,8 @@ import ClientProtocol
 /// that another connection may still ask for.
 package struct RequestLedger {
     package typealias Reply = @Sendable (Result<ActorReply, ClientError>) -> Void
+    /// Receives a value of a streamed reply, and its position.
+    package typealias Receive = @Sendable (Payload, String?) -> Void
 
     package struct Pending {
         var frame: RequestFrame
@@ -27,6 +29,9 @@ package struct RequestLedger {
         var losses = 0
         /// Who has put it off; another one is asked next, if there is one.
         var refusedBy: LinkID?
+        /// nil unless the caller accepts a streamed reply.
+        var receive: Receive?
+        var progress = StreamProgress.none
     }
 
     package struct Subscription {
@@ -106,12 +111,17 @@ package struct RequestLedger {
         return found
     }
 
+    /// The request continues, but will not be sent under its sequence again.
+    mutating func releaseSequence(of id: UInt64) {
+        if pending[id]?.frame.sequence.take() != nil { acknowledge() }
+    }
+
     private mutating func acknowledge() {
-        while first < inOrder.count, pending.index(forKey: inOrder[first].id) == nil { first += 1 }
+        while first < inOrder.count, pending[inOrder[first].id]?.frame.sequence == nil { first += 1 }
         acknowledged = (first < inOrder.count ? inOrder[first].sequence : nextSequence) - 1
         guard inOrder.count > 2 * pending.count + 64 else { return }
         inOrder.removeFirst(first)
-        inOrder.removeAll { pending.index(forKey: $0.id) == nil }
+        inOrder.removeAll { pending[$0.id]?.frame.sequence == nil }
         first = 0
     }
 

@@ -15,7 +15,9 @@ extension RoutingCore {
         let sentBefore = now - settings.slowAfter
         hasSlowRequest =
             (table?.members.count ?? 0) > 1
-            && ledger.pending.values.contains { $0.link != nil && $0.sentAt <= sentBefore }
+            && ledger.pending.values.contains {
+                $0.link != nil && $0.sentAt <= sentBefore && $0.progress == .none
+            }
         guard hasSlowRequest else { return }
         var missing = settings.watchersMax - links.keys.count { !isDown($0) }
         guard missing > 0 else { return }

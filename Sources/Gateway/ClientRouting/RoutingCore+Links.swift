@@ -12,7 +12,7 @@ extension RoutingCore {
         switch frame {
         case .welcome(let version, _): welcomed(id, version, now, &effects)
         case .reply(let number, let reply):
-            guard number == link.question else { return replied(number, reply, &effects) }
+            guard number == link.question else { return replied(number, reply, by: id, &effects) }
             links[id]?.question = nil
             guard case .document(let document) = reply, let map = try? RoutingMap.decode(document) else {
                 // A node that says what this version does not know is left.
@@ -32,6 +32,9 @@ extension RoutingCore {
                 actor: subscription.actor, event: name, payload: payload, position: position)
             effects.append(.deliver(subscription, delivery))
         case .subscribed(let number): ledger.subscriptions[number]?.pauses = 0
+        case .opened(let number): received(.opened, of: number, from: id, &effects)
+        case .value(let number, let value, let position):
+            received(.value(value, position: position), of: number, from: id, &effects)
         case .pong: break
         }
     }

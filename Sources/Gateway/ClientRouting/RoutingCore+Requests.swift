@@ -56,6 +56,9 @@ extension RoutingCore {
     /// Sends what is under way nowhere to where it belongs, or to whom there is.
     mutating func place(_ id: UInt64, _ now: Duration, _ effects: inout [Effect]) {
         if let request = ledger.pending[id], request.link == nil {
+            guard request.progress != .unresumable else {
+                return giveUp(id, .actor(.streamInterrupted), now: now, &effects)
+            }
             // Once it was sent on often enough, whoever takes it passes it on.
             let follows = request.redirects < settings.redirectsMax
             let (target, avoided) = (request.frame.target, request.refusedBy)
@@ -117,7 +120,9 @@ extension RoutingCore {
 
     // MARK: What nodes say
 
-    mutating func replied(_ id: UInt64, _ reply: ActorReply, _ effects: inout [Effect]) {
+    mutating func replied(_ id: UInt64, _ reply: ActorReply, by link: LinkID, _ effects: inout [Effect]) {
+        // The end of an abandoned attempt does not end a stream, because that attempt's values were dropped.
+        if let request = ledger.pending[id], request.receive != nil, request.link != link { return }
         guard let request = finish(id) else { return }
         effects.append(.answer(request.reply, .success(reply)))
     }

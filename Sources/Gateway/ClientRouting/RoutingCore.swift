@@ -51,6 +51,7 @@ package struct RoutingCore {
         /// It is not heard any more, whatever it says.
         case close(LinkID)
         case answer(RequestLedger.Reply, Result<ActorReply, ClientError>)
+        case value(RequestLedger.Receive, Payload, position: String?)
         case deliver(RequestLedger.Subscription, EventDelivery)
         case fail(RequestLedger.Subscription, ClientError)
         case status(ConnectionStatus)

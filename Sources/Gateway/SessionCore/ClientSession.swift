@@ -28,10 +28,11 @@ public struct ClientSession: Sendable {
 
     private let limits: SessionLimits
     private let node: String
-    private var session: SessionID?
+    public private(set) var session: SessionID?
     private var isStopping = false
     private var inFlight: RequestTable
     public var subscriptions = SubscriptionTable()
+    public var streams = OutboundStreams()
     public var outbound: OutboundBudget
     private var isReadingPaused = false
     /// Questions for the map. They do not keep a connection of a node that stops.
@@ -66,10 +67,12 @@ public struct ClientSession: Sendable {
             guard !mapQuestions.contains(id), !inFlight.contains(id) else {
                 return .close(.violation("request id \(id) is already in use"))
             }
+            if let refusal = refusal(ofStream: request) { return .send(.error(id: id, refusal)) }
             let submitted = request.actorRequest(session: session)
             guard inFlight.insert(id, submitted.operation, bytes: bytes) else {
                 return .send(.error(id: id, .tooManyWaiting(limits)))
             }
+            if let credit = request.credit { streams.insert(id, credit: credit) }
             return .submit(id: id, submitted)
         case .subscribe(let id, let address, let event, let position):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
@@ -84,8 +87,12 @@ public struct ClientSession: Sendable {
         case .cancel(let id):
             // A reply that is on its way crosses the cancellation; both sides ignore what they no longer
             // know.
+            streams.remove(id)
             guard let token = inFlight.remove(id)?.token else { return .nothing }
             return .abandon(token)
+        case .credit(let id, let credit):
+            streams.grant(credit, to: id)
+            return .nothing
         case .map(let id, let after, let waitMillis):
             guard !isStopping else { return .send(.error(id: id, .stopping)) }
             guard !inFlight.contains(id), !mapQuestions.contains(id) else {
@@ -100,13 +107,39 @@ public struct ClientSession: Sendable {
         }
     }
 
+    private func refusal(ofStream request: RequestFrame) -> ActorError? {
+        guard request.credit != nil else { return nil }
+        if let position = request.after, !ReplyPart.isValid(position: position) { return .invalidPosition }
+        guard streams.openCount >= limits.streamsMax else { return nil }
+        return ActorError(
+            .tooManyWaiting,
+            """
+            a connection can have at most \(limits.streamsMax) open streams; the request was not executed, \
+            cancel some or open another connection
+            """, metadata: ["limit": String(limits.streamsMax)])
+    }
+
+    /// The request `id` was accepted as a stream. It may last for hours, so it no longer pauses reading.
+    /// - Returns: false if the client no longer waits for it.
+    public mutating func streamOpened(id: UInt64) -> Bool {
+        guard streams.open(id) else { return false }
+        inFlight.markWaiting(id)
+        return true
+    }
+
+    /// The host's token for the request `id`.
+    public func token(of id: UInt64) -> RequestToken? { inFlight.token(of: id) }
+
     /// The host has taken the request `id`.
     public mutating func submitted(id: UInt64, token: RequestToken) {
         inFlight.set(token, of: id)
     }
 
     /// A reply came for `id`. False: nobody waits for it any more.
-    public mutating func replied(id: UInt64) -> Bool { inFlight.remove(id) != nil }
+    public mutating func replied(id: UInt64) -> Bool {
+        streams.remove(id)
+        return inFlight.remove(id) != nil
+    }
 
     /// The map came for `id`. False: nobody waits for it any more.
     public mutating func toldMap(id: UInt64) -> Bool { mapQuestions.remove(id) != nil }
@@ -138,6 +171,7 @@ public struct ClientSession: Sendable {
         defer {
             inFlight = RequestTable(limits: limits)
             subscriptions = SubscriptionTable()
+            streams = OutboundStreams()
             mapQuestions = []
         }
         return Remains(

@@ -20,6 +20,8 @@ struct RequestTable: Sendable {
     var activeCount: Int { active.count }
     var tokens: [RequestToken] { active.values.compactMap(\.token) + waiting.values.compactMap(\.token) }
 
+    func token(of id: UInt64) -> RequestToken? { (active[id] ?? waiting[id])?.token }
+
     func contains(_ id: UInt64) -> Bool { active[id] != nil || waiting[id] != nil }
 
     /// - Returns: false if the request would wait without a time limit and there is no room for it.
@@ -50,6 +52,11 @@ struct RequestTable: Sendable {
         for (id, entry) in active.sorted(by: { $0.key < $1.key }) where addWaiting(id, entry) {
             active[id] = nil
         }
+    }
+
+    /// Counts one request as waiting, if there is room.
+    mutating func markWaiting(_ id: UInt64) {
+        if let entry = active[id], addWaiting(id, entry) { active[id] = nil }
     }
 
     private mutating func addWaiting(_ id: UInt64, _ entry: Entry) -> Bool {

@@ -11,6 +11,8 @@ public struct SessionLimits: Hashable, Sendable {
     public var pauseMax: Duration = .milliseconds(250)
     /// Subscriptions of one connection. One more is answered with `session.too_many_subscriptions`.
     public var subscriptionsMax = 4096
+    /// Open streams of one connection. One more is rejected with `session.too_many_waiting`.
+    public var streamsMax = 1024
     /// Questions for the map that are not answered yet. One more gets `node.overloaded`.
     public var mapQuestionsMax = 4
     /// Bytes that wait for a slow reader. Beyond it requests are not read, and an event closes the

@@ -17,6 +17,7 @@ struct RoutingTrial {
         case request(UInt64, sequence: UInt64?, epoch: UInt64?)
         case subscribe(UInt64)
         case cancel(UInt64)
+        case credit(UInt64, UInt64)
         case map(UInt64, after: UInt64?, waits: Bool)
         case ping, hello, unsubscribe
     }
@@ -54,6 +55,7 @@ struct RoutingTrial {
             case .answer(let reply, let result):
                 reply(result)
                 answers.append(result)
+            case .value(_, let value, _): delivered.append(value.text)
             case .deliver(_, let delivery): delivered.append(delivery.payload.text)
             case .fail(_, let error): failures.append(error)
             case .status(let status): statuses.append(status)
@@ -72,6 +74,7 @@ struct RoutingTrial {
         case .unsubscribe: .unsubscribe
         case .cancel(let id): .cancel(id)
         case .map(let id, let after, let waitMillis): .map(id, after: after, waits: waitMillis > 0)
+        case .credit(let id, let credit): .credit(id, credit)
         case .ping: .ping
         }
     }

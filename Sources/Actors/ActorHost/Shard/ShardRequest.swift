@@ -58,6 +58,9 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
         answer?(result)
     }
 
+    /// Sends a part of a streamed reply, unless the request has been answered.
+    func yield(_ part: ReplyPart) { if answer != nil { request.stream?.yield(part) } }
+
     /// Whether nobody waits for an answer.
     var isAnswered: Bool { answer == nil }
 

@@ -80,8 +80,10 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         }
     }
 
+    /// - Parameter progress: how much of a streamed reply all attempts together have delivered.
     package mutating func ended(
-        _ attempt: CallAttempt, _ outcome: CallOutcome, now: Duration, _ effects: inout [Effect]
+        _ attempt: CallAttempt, _ outcome: CallOutcome, progress: StreamProgress = .none, now: Duration,
+        _ effects: inout [Effect]
     ) {
         guard let index = calls.index(forKey: attempt.call),
             calls.values[index].placement?.attempt == attempt.number
@@ -98,9 +100,14 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         case .notSent: error = .notOwner
         case .lost: error = .moved
         }
+        if progress != .none { call.deadline = nil }
+        call.request.prepareRetry(after: progress)
         if error.isMoved {
+            guard progress != .unresumable else {
+                return effects.append(.reply(caller, .failure(.streamInterrupted)))
+            }
             call.request.identity = call.request.identity ?? error.metadata["identity"].map { .key($0) }
-            guard call.request.identity != nil || call.isIdempotent else {
+            guard call.request.identity != nil || call.isIdempotent || progress == .resumable else {
                 return effects.append(.reply(caller, .failure(error)))
             }
             call.isAmbiguous = true

@@ -18,7 +18,7 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     var request: ActorRequest
     let partition: PartitionID
     /// When the client stops waiting.
-    let deadline: Duration?
+    var deadline: Duration?
     /// When the search for an owner ends.
     var searchUntil: Duration
     /// Whether an attempt with an unknown outcome may have been executed.

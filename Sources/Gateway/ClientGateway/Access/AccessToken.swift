@@ -1,4 +1,5 @@
 import AccessCore
+import ApusIdentifiers
 import CApusOpenSSL
 
 /// The text that lets its holder in.
@@ -23,5 +24,13 @@ public enum AccessToken {
         return [UInt8](unsafeUninitializedCapacity: AccessGrant.digestBytes) { digest, count in
             count = SHA256(bytes, bytes.count, digest.baseAddress) == nil ? 0 : AccessGrant.digestBytes
         }
+    }
+}
+
+extension ConnectionID {
+    /// A session ID gives access to the session's stored replies, so actors see only its hash.
+    init(hashing session: SessionID) {
+        let digest = AccessToken.digest(of: session.description)
+        self.init(rawValue: digest.prefix(8).reduce(0) { $0 << 8 | UInt64($1) })
     }
 }

@@ -35,6 +35,7 @@ final class GatewayContext: Sendable {
         let scope = request.operation.traits.scope
         guard scope == .operate, let trail = configuration.audit else {
             let caller = try access.admit(pass, for: scope, at: request.target, verdict: verdict)
+            request.identify(caller)
             let mayLook =
                 caller.may(.read, at: request.target)
                 && !access.kindDecides(about: caller, for: .read, at: request.target)
@@ -43,7 +44,9 @@ final class GatewayContext: Sendable {
         var entry = AuditTrail.Entry(
             by: try access.caller(pass).name ?? "", from: address(), command: request.operation.traits.name,
             actor: "\(request.target)")
-        do throws(ActorError) { try access.admit(pass, for: scope, at: request.target) } catch {
+        do throws(ActorError) {
+            request.identify(try access.admit(pass, for: scope, at: request.target))
+        } catch {
             entry.error = error
             trail.add(entry)
             throw error
@@ -113,5 +116,13 @@ extension GatewayContext {
         guard !isTrusted else { return whole }
         let isMember = try? JSONSlice.members(of: whole.bytes.span)["member"]?.boolean(in: whole.bytes.span)
         return Payload("{\"member\":\(isMember == true)}")
+    }
+}
+
+extension ActorRequest {
+    /// Adds the authenticated caller to the context that the connection has started.
+    fileprivate mutating func identify(_ caller: Caller) {
+        context = RequestContext(
+            name: caller.name, scopes: caller.scopes, connection: context?.connection, trace: context?.trace)
     }
 }

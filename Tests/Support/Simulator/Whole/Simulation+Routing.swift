@@ -52,6 +52,7 @@ extension Simulation {
             guard let machine = whole?.callers[client].links.removeValue(forKey: link) else { return }
             leave(ClientEnd(client: client, link: link), machine)
         case .answer(let reply, let result): reply(result)
+        case .value(let receive, let value, let position): receive(value, position)
         case .note(let text): checker.fail("client \(client): \(text)")
         case .deliver, .fail, .status: break
         }

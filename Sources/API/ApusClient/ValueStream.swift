@@ -1,0 +1,149 @@
+import Apus
+import ApusIdentifiers
+import ClientProtocol
+import ClientRouting
+import Synchronization
+
+/// A JSON value of a streamed reply.
+public struct StreamedValue: Hashable, Sendable {
+    public var payload: Payload
+    /// The position from which a new request can resume, or `nil` if the producer gave none.
+    public var position: String?
+}
+
+/// The values of a streamed reply. Each iteration sends its own request.
+///
+/// The node sends values only as fast as you read them. Leaving the loop or cancelling its task stops the
+/// producer. After a failover or a lost connection, the stream resumes if its last value had a position, and
+/// otherwise throws `stream.interrupted`.
+public struct ValueStream<Element: Sendable>: AsyncSequence, Sendable {
+    let start: @Sendable () throws -> StreamReader
+    let decode: @Sendable (StreamedValue) throws -> Element
+
+    public struct AsyncIterator: AsyncIteratorProtocol {
+        fileprivate let stream: ValueStream
+        fileprivate var reader: StreamReader?
+        fileprivate var hasEnded = false
+
+        /// The position of the last value, from which a new stream can resume.
+        public private(set) var position: String?
+
+        @concurrent public mutating func next() async throws -> Element? { try await next(isolation: nil) }
+
+        public mutating func next(isolation actor: isolated (any Actor)?) async throws -> Element? {
+            guard !hasEnded else { return nil }
+            // An error ends the sequence, and dropping the reader cancels the request.
+            hasEnded = true
+            let current = try reader.take() ?? stream.start()
+            guard let value = try await unwrapped(current.next) else { return nil }
+            let element = try stream.decode(value)
+            (reader, hasEnded, position) = (current, false, value.position)
+            return element
+        }
+    }
+
+    public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(stream: self) }
+}
+
+extension ApusConnection {
+    /// Calls an action that returns a stream, with a JSON input. Creates the actor if necessary.
+    /// - Parameters:
+    ///   - actor: The actor.
+    ///   - action: The name of the action.
+    ///   - input: The action's input.
+    ///   - position: The position of the last value that you already have.
+    ///   - timeout: The time limit for opening the stream. `nil` selects the configuration's timeout.
+    public func stream(
+        _ actor: ActorAddress, _ action: String, _ input: Payload = .null, after position: String? = nil,
+        timeout: Duration? = nil
+    ) -> ValueStream<StreamedValue> {
+        ValueStream(
+            start: {
+                try StreamReader(
+                    self, actor, .call(action: action, input: input), after: position, timeout: timeout)
+            }, decode: { $0 })
+    }
+}
+
+/// One streamed request. It buffers at most `window` values, and cancels the request when it is released.
+final class StreamReader: Sendable {
+    private static let window: UInt64 = 64
+
+    private let connection: ApusConnection
+    private let id: UInt64
+    private let buffer = StreamBuffer()
+    /// The number of values that were read since the last grant.
+    private let ungranted = Atomic<UInt64>(0)
+
+    init(
+        _ connection: ApusConnection, _ actor: ActorAddress, _ operation: RequestFrame.Operation,
+        after position: String?, timeout: Duration?
+    ) throws {
+        if let refusal = operation.refusal { throw refusal }
+        if let position, !ReplyPart.isValid(position: position) { throw ActorError.invalidPosition }
+        self.connection = connection
+        let limit = timeout ?? connection.configuration.timeout
+        id = try connection.begin { [buffer] core, now, effects in
+            core.beginStream(
+                actor, operation, credit: Self.window, after: position, deadline: now + limit, now: now,
+                &effects, receive: { buffer.append(StreamedValue(payload: $0, position: $1)) },
+                reply: { buffer.finish(with: $0.map { _ in }) })
+        }.get()
+    }
+
+    deinit { connection.cancel(id) }
+
+    func next() async throws(ClientError) -> StreamedValue? {
+        guard !Task.isCancelled else { throw .cancelled }
+        let result = await withTaskCancellationHandler {
+            await buffer.next()
+        } onCancel: {
+            connection.cancel(id)
+        }
+        if ungranted.add(1, ordering: .relaxed).newValue == Self.window / 2 {
+            ungranted.store(0, ordering: .relaxed)
+            connection.decide { [id] core, _, effects in core.grant(Self.window / 2, to: id, &effects) }
+        }
+        return try result.get()
+    }
+}
+
+/// Passes values from the connection's event loop to the one task that reads them.
+private final class StreamBuffer: Sendable {
+    typealias Next = Result<StreamedValue?, ClientError>
+
+    private struct State {
+        var values: ArraySlice<StreamedValue> = []
+        var end: Next?
+        var waiter: CheckedContinuation<Next, Never>?
+    }
+
+    private let state = Mutex(State())
+
+    func append(_ value: StreamedValue) {
+        let waiter = state.withLock { state in
+            if state.waiter == nil { state.values.append(value) }
+            return state.waiter.take()
+        }
+        waiter?.resume(returning: .success(value))
+    }
+
+    func finish(with result: Result<Void, ClientError>) {
+        let end: Next = result.map { nil }
+        state.withLock { state in
+            state.end = end
+            return state.waiter.take()
+        }?.resume(returning: end)
+    }
+
+    func next() async -> Next {
+        await withCheckedContinuation { continuation in
+            let next = state.withLock { state -> Next? in
+                if let value = state.values.popFirst() { return .success(value) }
+                if state.end == nil { state.waiter = continuation }
+                return state.end
+            }
+            if let next { continuation.resume(returning: next) }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+/// One part of a streamed reply. The ordinary reply or error follows the last part.
+public enum ReplyPart: Hashable, Sendable {
+    /// The request was accepted as a stream. Values follow, and the request's timeout no longer applies.
+    case opened
+    /// A JSON value. If it has a position, a repeated request can resume after it.
+    case value(Payload, position: String? = nil)
+    /// The status and headers of a raw HTTP response.
+    case head(status: Int, headers: [RawHeader])
+    /// A chunk of the body of a raw HTTP response.
+    case bytes([UInt8])
+
+    /// The maximum length of a position.
+    public static let positionBytesMax = 256
+
+    /// The credit that the part consumes: its size, plus a fixed overhead that bounds the number of parts.
+    public var cost: Int {
+        switch self {
+        case .opened, .head: 0
+        case .value(let payload, let position): 64 + payload.bytes.count + (position?.utf8.count ?? 0)
+        case .bytes(let bytes): 64 + bytes.count
+        }
+    }
+
+    /// Whether the text survives as the ID of a server-sent event and in a `Last-Event-ID` header.
+    public static func isValid(position: String) -> Bool {
+        let bytes = position.utf8
+        return 1...positionBytesMax ~= bytes.count && bytes.allSatisfy { 0x20...0x7E ~= $0 }
+            && bytes.first != 0x20 && bytes.last != 0x20
+    }
+}
+
+/// A header of a raw HTTP request or response.
+public struct RawHeader: Hashable, Sendable {
+    public var name: String
+    public var value: String
+
+    public init(_ name: String, _ value: String) { (self.name, self.value) = (name, value) }
+}
+
+/// How much of a streamed reply has reached its consumer, which decides whether the request can be repeated.
+public enum StreamProgress: Hashable, Sendable {
+    /// Nothing was delivered.
+    case none
+    /// The stream is open, and has no values yet.
+    case opened
+    /// The last value had a position.
+    case resumable
+    /// Data without a position was delivered. Repeating the request would deliver that data twice.
+    case unresumable
+
+    /// Accounts for a part that was delivered.
+    public mutating func advance(by part: ReplyPart) {
+        switch part {
+        case .opened: if self == .none { self = .opened }
+        case .value(_, _?): self = .resumable
+        case .value(_, nil), .head, .bytes: self = .unresumable
+        }
+    }
+}
+
+/// A notification from the consumer of a streamed reply to its producer.
+public enum StreamSignal: Hashable, Sendable {
+    /// The consumer has room for this many more bytes.
+    case credit(Int)
+    /// The consumer wants no more parts.
+    case closed
+}
+
+/// The state of a stream at the moment when a producer attaches to it.
+public struct StreamStart: Hashable, Sendable {
+    /// The credit that a new stream starts with, in bytes.
+    public static let windowBytes = 64 << 10
+
+    /// The available credit, in bytes. It is negative if the last part overdrew it.
+    public var credit: Int
+    /// The position of the last value that the consumer has. The producer continues after it.
+    public var position: String?
+
+    public init(credit: Int = windowBytes, position: String? = nil) {
+        (self.credit, self.position) = (credit, position)
+    }
+}
+
+/// The producer's end of a streamed reply, with credit-based flow control.
+///
+/// A producer yields parts while it has credit, and then waits for a signal. Each stream therefore buffers at
+/// most one window and one part, however slow its reader is.
+public protocol ReplyStream: AnyObject, Sendable {
+    /// Whether the producer may yield a value.
+    var hasCredit: Bool { get }
+    var progress: StreamProgress { get }
+
+    /// Makes the caller the stream's producer. It replaces the producer of an earlier attempt.
+    /// - Parameter signal: Called on any thread, and immediately if the stream is already closed.
+    func attach(_ signal: @escaping @Sendable (StreamSignal) -> Void) -> StreamStart
+
+    /// Delivers a part, which must depend only on committed records. Do not call it after the final reply.
+    func yield(_ part: ReplyPart)
+}
+
+extension ActorRequest {
+    /// Adapts a request that is sent again after part of its streamed reply was delivered.
+    package mutating func prepareRetry(after progress: StreamProgress) {
+        if progress != .none { timeLeftMillis = nil }
+        // A resumed stream is a new request, and the client may have acknowledged the old sequence.
+        if progress == .resumable { identity = nil }
+    }
+}
+
+extension ActorError {
+    /// The operation returns many values, and the client cannot receive them.
+    public static let streamRequired = ActorError(
+        .streamRequired, "this action returns a stream; call it with a client that supports streams")
+
+    /// The stream lost its producer or its connection, and cannot be resumed.
+    public static let streamInterrupted = ActorError(
+        .streamInterrupted, "the stream was interrupted and its last value has no position; start it again")
+
+    package static let invalidPosition = validation(
+        """
+        a stream position must be 1 to \(ReplyPart.positionBytesMax) printable ASCII characters, without \
+        leading or trailing spaces
+        """, field: "position")
+}
