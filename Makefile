@@ -10,6 +10,9 @@ LAST_RELEASE ?= 36ae3b2
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Identifiers|Linearizability|MeshProtocol|ReplicationRounds|Tidy|TimeAndChance)Tests\.
+# Debug information makes the build of all tests much slower. A separate folder keeps `swift build` incremental.
+TEST_BUILD = --scratch-path .build-test -debug-info-format none \
+	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld)),-Xswiftc -use-ld=lld)
 DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata
 
 # The second one is what Debian calls it.
@@ -46,9 +49,9 @@ run: deps ## Run the demo: kill a busy node and verify that no data is lost
 test: deps lint ## Check the style, build, and run all tests
 	@./Scripts/install-missing binutils curl python3
 	python3 -B -m doctest Benchmarks/compare.py
-	swift build --build-tests
-	./Scripts/count-instructions
-	./Scripts/run-tests
+	swift build --build-tests $(TEST_BUILD)
+	./Scripts/count-instructions .build-test/debug
+	./Scripts/run-tests .build-test/debug
 
 test-fast: deps ## Run only the pure test suites, in parallel
 	swift test --disable-xctest --parallel --filter '$(FAST_TESTS)' --skip '^ConsensusCoreTests\.SimulationTests'
@@ -139,4 +142,4 @@ format: ## Format all Swift sources in place
 		$(wildcard Benchmarks)
 
 clean: ## Remove all build output
-	rm -rf .build .build-dist dist Benchmarks/.build Benchmarks/bench-data
+	rm -rf .build .build-test .build-dist dist Benchmarks/.build Benchmarks/bench-data
