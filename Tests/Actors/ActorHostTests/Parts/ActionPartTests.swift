@@ -1,0 +1,96 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import PartitionStore
+import ScheduleCore
+import Testing
+import TimeAndChance
+import WorkflowCore
+
+@testable import ActorHost
+
+@Suite("Actions without a shard")
+struct ActionPartTests {
+    private let host: FakeHost
+
+    init() throws { host = try FakeHost(Workshops()) }
+
+    /// Runs the first turn of the host's running action, and returns whether its code was executed.
+    private func runsFirstTurn(in host: FakeHost) throws -> Bool {
+        var hasRun = false
+        let body = { (_: Timestamp) -> (RecordedValue, TurnEffects) in
+            hasRun = true
+            return (RecordedValue(bytes: Array("1".utf8), value: 1), TurnEffects())
+        }
+        host.parts.actions.runTurn("first", of: try #require(host.tasks.last).action, body, host) { _ in }
+        host.commit()
+        return hasRun
+    }
+
+    @Test func theResponseWaitsForTheCommit() {
+        let call = host.call("add", "2")
+        #expect(call.outcome == nil)
+        host.commit()
+        #expect(call.outcome == "2")
+    }
+
+    @Test func aQueryWritesNoRecordEvenWithAKey() {
+        #expect(host.result(of: "count", key: "k") == "0")
+        #expect(host.records.isEmpty)
+    }
+
+    @Test func anErrorOfUserCodeIsStoredUnderTheKey() throws {
+        #expect(host.result(of: "add", "-1", key: "k") == "user.negative")
+        let next = try host.reactivated()
+        #expect(next.result(of: "add", "-1", key: "k") == "user.negative")
+        #expect(next.counters.repliesRepeated == 1)
+        #expect(next.result(of: "count") == "0")
+    }
+
+    @Test func aRepetitionJoinsTheRunningAction() throws {
+        let calls = [host.call("slow", "1", key: "k"), host.call("slow", "1", key: "k")]
+        #expect(host.tasks.isEmpty, "the code starts after the commit")
+        #expect(host.result(of: "slow", "2", key: "k") == "request.idempotency_key_reused")
+        try #require(host.tasks.count == 1)
+        #expect(host.parts.isBusy(at: host.now))
+        host.parts.actions.finish(host.tasks[0].action, .success(Array("7".utf8)), host)
+        host.commit()
+        #expect(calls.map(\.outcome) == ["7", "7"])
+        #expect(!host.parts.isBusy(at: host.now))
+    }
+
+    @Test func turnsAreNotRepeatedAfterACrashAndAreDeletedOnSuccess() throws {
+        host.result(of: "slow", "1", key: "k")
+        #expect(try runsFirstTurn(in: host))
+        let next = try host.reactivated()
+        next.result(of: "slow", "1", key: "k")
+        #expect(try !runsFirstTurn(in: next))
+        next.parts.actions.finish(next.tasks[0].action, .success(Array("1".utf8)), next)
+        next.commit()
+        #expect(next.stored.items(in: .actionTurn).isEmpty)
+    }
+
+    @Test func actionsTimeOutAtTheirOwnDeadlines() throws {
+        let (start, first) = (host.now, host.call("slow", "1"))
+        host.now = start + .seconds(10)
+        let second = host.call("slow", "2")
+        host.commit()
+        #expect(host.parts.deadline == (start + .seconds(30)).rawValue)
+        host.parts.timerFired(at: start + .seconds(30), host)
+        host.commit()
+        #expect(first.outcome == "actor.action_timed_out")
+        #expect(second.outcome == nil)
+        #expect(host.tasks.map(\.events) == [["cancel", "give up"], []])
+        #expect(host.parts.deadline == (start + .seconds(40)).rawValue)
+    }
+
+    @Test func aStoppedActionHasNoFurtherEffect() throws {
+        let call = host.call("slow", "1")
+        host.commit()
+        host.parts.actions.stop(with: .stopping, host)
+        #expect(try !runsFirstTurn(in: host))
+        #expect(call.outcome == "node.stopping")
+    }
+}

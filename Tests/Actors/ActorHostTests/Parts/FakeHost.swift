@@ -1,0 +1,254 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import Logging
+import MailboxCore
+import PartitionStore
+import Synchronization
+import TimeAndChance
+import WorkflowTrials
+
+@testable import ActorHost
+
+/// Hosts the parts of one actor without a shard. The test commits records and advances time.
+final class FakeHost: TurnHost {
+    let address: ActorAddress
+    let id = ActorID(rawValue: 1)
+    let kind: any ActorKindDefinition
+    let parts: ActorParts
+    let instance: any ActorInstance
+    let logger = quietLogger()
+    var settings = HostSettings()
+    var now = Timestamp(rawValue: 1_800_000_000_000_000)
+    var admission = RecordAdmission(version: .current)
+    var isActive = true
+    var isParked = false
+    var hasRunEnded = false
+    var isOutboxFull = false
+    var mayFireSchedules = true
+
+    private(set) var stored: FakeStorage
+    private(set) var records: [[TurnOperation]] = []
+    private(set) var turnsRecorded: [RecordableTurn] = []
+    private(set) var counters = HostCounters()
+    private var pending: [TurnOperation] = []
+    private var committedCount = 0
+    private var gate: [() -> Void] = []
+    private var nextRound: [() -> Void] = []
+
+    // The state of the conformances below.
+    var awaitedQueue: String?
+    private(set) var handedOver: [QueuedMessage] = []
+    private(set) var waiters: [(message: UInt64, request: ShardRequest)] = []
+    private(set) var tasks: [FakeTask] = []
+    private(set) var ownRequests: [(request: ActorRequest, done: (Result<ActorReply, ActorError>) -> Void)] =
+        []
+
+    /// - Parameter stored: the storage of an earlier activation; nil creates the actor.
+    init(_ kind: any ActorKindDefinition, stored: FakeStorage? = nil) throws {
+        self.kind = kind
+        self.stored = stored ?? FakeStorage()
+        address = ActorAddress(kind: try ActorKind(kind.name), key: try ActorKey(["a"]))
+        let pages = StoredPages(MemoryStore(), PartitionID(rawValue: 0))
+        parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true)
+        instance = kind.makeInstance(key: address.key, database: parts.database.connection)
+        try instance.restore(state: self.stored.state)
+        if stored != nil { try parts.restore(self) }
+    }
+
+    convenience init(_ registry: some Registry) throws {
+        try self.init(RegistryReader.kinds(of: registry)[0])
+    }
+
+    /// The actor's next activation, from the records committed so far.
+    func reactivated() throws -> FakeHost { try FakeHost(kind, stored: stored) }
+
+    /// Commits and applies all records, and releases everything that waits for them.
+    func commit() {
+        while committedCount < records.count || !gate.isEmpty {
+            for operation in records[committedCount...].joined() { stored.apply(operation) }
+            committedCount = records.count
+            for release in exchange(&gate, with: []) { release() }
+        }
+    }
+
+    func runRound() { for body in exchange(&nextRound, with: []) { body() } }
+
+    func request(_ operation: ActorRequest.Operation, key: String? = nil) -> FakeRequest {
+        FakeRequest(ActorRequest(target: address, operation: operation, identity: key.map { .key($0) }))
+    }
+
+    /// Performs an action, unless the request is a repetition. The response arrives with `commit`.
+    @discardableResult
+    func call(_ action: String, _ input: String = "null", key: String? = nil) -> FakeRequest {
+        let call = request(.action(action, input: Payload(input)), key: key)
+        if lookUp(call) == .new { parts.actions.perform(action, Payload(input), call.open, self) }
+        return call
+    }
+
+    func lookUp(_ call: FakeRequest) -> DeduplicationPart.Repetition {
+        let running = parts.actions.runningRequest(withKeyOf: call.open.request)
+        return parts.deduplication.answerIfKnown(call.open, running: running, self)
+    }
+
+    /// Performs an action, commits it, and returns its output or error code.
+    @discardableResult
+    func result(of action: String, _ input: String = "null", key: String? = nil) -> String? {
+        let call = call(action, input, key: key)
+        commit()
+        return call.outcome
+    }
+
+    // MARK: TurnHost
+
+    var storage: any ActorStorage { stored }
+    var turns: TurnRunner { TurnRunner(parts, self) }
+    var pendingByteCount: Int { pending.byteCount }
+    var logPosition: LogPosition { LogPosition(rawValue: stored.operationCount + UInt64(records.count)) }
+    var refusesMessages: Bool { hasRunEnded }
+
+    func record(_ operations: [TurnOperation], _ then: @escaping () -> Void) {
+        if !operations.isEmpty || !pending.isEmpty {
+            records.append(exchange(&pending, with: []) + operations)
+        }
+        whenCommitted(then)
+    }
+
+    func record(_ turn: RecordableTurn, also extra: [TurnOperation], _ then: @escaping () -> Void) {
+        turnsRecorded.append(turn)
+        record(turn.operations + extra, then)
+    }
+
+    func answerRead(_ request: ShardRequest, with result: Result<ActorReply, ActorError>) {
+        whenCommitted { request.reply(result) }
+    }
+
+    func checkRoom(for messages: [ActorMessage]) throws(ActorError) {
+        if isOutboxFull { throw .outboxFull(address) }
+    }
+
+    func addToCommit(_ operations: [TurnOperation]) { pending += operations }
+    func whenCommitted(_ then: @escaping () -> Void) { gate.append(then) }
+    func touch() {}
+    func deadlinesChanged() { parts.refreshTimes() }
+    func inNextRound(_ body: @escaping () -> Void) { nextRound.append(body) }
+    func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { counters[keyPath: counter] += 1 }
+    func enter<Value>(_ place: TurnPlace, _ body: () throws -> Value) rethrows -> Value { try body() }
+}
+
+extension FakeHost: QueueHost {
+    var isQuarantined: Bool { false }
+    var waiterCount: Int { waiters.count }
+
+    func isRunWaiting(on queue: String) -> Bool { queue == awaitedQueue }
+    func messagesArrived() {}
+
+    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
+        handedOver.append(message)
+        record([], then)
+    }
+
+    func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
+        waiters.append((message, request))
+    }
+
+    func tellWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>) {
+        for waiter in waiters where waiter.message == message { waiter.request.reply(result) }
+    }
+}
+
+extension FakeHost: ActionHost, ScheduleHost {
+    func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask {
+        let task = FakeTask(action)
+        tasks.append(task)
+        return task
+    }
+
+    func prepareOwnRequest(
+        _ request: ActorRequest, scheduledAt: Timestamp,
+        done: @escaping (Result<ActorReply, ActorError>) -> Void
+    ) -> () -> Void {
+        { self.ownRequests.append((request, done)) }
+    }
+}
+
+extension FakeHost: DatabaseHost {
+    var lastPosition: LogPosition { logPosition }
+
+    func beginTurnWithoutThread(_ place: TurnPlace) {}
+    func endTurnWithoutThread(_ first: () -> Void) { first() }
+    func append(_ operations: [TurnOperation]) { record(operations) {} }
+    func whenApplied(_ position: LogPosition, _ body: @escaping () -> Void) { whenCommitted(body) }
+    func comeAgain() { isActive = false }
+    func retry(_ request: ShardRequest) { request.reply(.failure(.moved)) }
+}
+
+/// An asynchronous action whose code the test plays.
+final class FakeTask: ActionTask {
+    let action: RunningAction
+    private(set) var events: [String] = []
+
+    init(_ action: RunningAction) { self.action = action }
+
+    func cancel() { events.append("cancel") }
+    func giveUp() { events.append("give up") }
+}
+
+/// A request and its response.
+struct FakeRequest {
+    private final class Response: Sendable {
+        let result = Mutex<Result<ActorReply, ActorError>?>(nil)
+    }
+
+    let open: ShardRequest
+    private let response = Response()
+
+    init(_ request: ActorRequest) {
+        open = ShardRequest(
+            token: RequestToken(rawValue: 1), request: request, partition: PartitionID(rawValue: 0),
+            deadline: nil
+        ) { [response] result in response.result.withLock { $0 = result } }
+    }
+
+    /// The output or the error's code; nil until the request is answered.
+    var outcome: String? {
+        switch response.result.withLock({ $0 }) {
+        case .success(.output(let output)): output.text
+        case .success(.accepted): "accepted"
+        case .success(let reply): "\(reply)"
+        case .failure(let error): "\(error.group).\(error.code)"
+        case nil: nil
+        }
+    }
+}
+
+/// The state and the items of one actor. Database pages are not applied.
+struct FakeStorage: ActorStorage {
+    private(set) var state: [UInt8]?
+    private(set) var operationCount: UInt64 = 0
+    private var spaces: [ItemSpace: [[UInt8]: [UInt8]]] = [:]
+
+    mutating func apply(_ operation: TurnOperation) {
+        operationCount += 1
+        switch operation {
+        case .set(.state, let value): state = value
+        case .put(let space, let id, let value): spaces[space, default: [:]][id] = value
+        case .delete(let space, let id): spaces[space]?[id] = nil
+        case .deleteRange(let space, let first, let last):
+            let kept = spaces[space]?.filter {
+                $0.key.lexicographicallyPrecedes(first) || last.lexicographicallyPrecedes($0.key)
+            }
+            spaces[space] = kept
+        default: break
+        }
+    }
+
+    func items(in space: ItemSpace) -> [StoredItem] { StoredItem.sorted(spaces[space] ?? [:]) }
+
+    func item(_ id: [UInt8], in space: ItemSpace) -> [UInt8]? { spaces[space]?[id] }
+
+    func requests(from id: [UInt8], limit: Int) -> [StoredItem] {
+        Array(items(in: .deduplication).drop { $0.id.lexicographicallyPrecedes(id) }.prefix(limit))
+    }
+}

@@ -1,0 +1,38 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import PartitionStore
+import ScheduleCore
+import Testing
+import TimeAndChance
+import WorkflowCore
+
+@testable import ActorHost
+
+@Suite("The outbox and events without a shard")
+struct OutboxAndEventTests {
+    private let host: FakeHost
+
+    init() throws { host = try FakeHost(Workshops()) }
+
+    @Test func onlyTheDeclaredNumberOfEventsIsRetained() throws {
+        for number in 1...3 { host.result(of: "announce", "\(number)") }
+        #expect(host.turnsRecorded.last?.broadcasts.map(\.event) == ["finished", "progressed"])
+        #expect(host.stored.items(in: .event).count == 2)
+        let retained = try host.reactivated().parts.events.retained.last("finished", count: 10)
+        #expect(retained.map { Payload($0.payload).text } == ["2", "3"])
+    }
+
+    @Test func undeliveredMessagesAccumulateAcrossActivations() throws {
+        host.hasRunEnded = true
+        host.result(of: "queueTwice")
+        #expect(host.counters.messagesUndelivered == 2)
+        let next = try host.reactivated()
+        let message = UndeliveredMessage(time: 1, target: host.address, queue: "jobs", body: [], error: [])
+        next.parts.outbox.takeBack(message, .wake(at: 0), next)
+        next.commit()
+        #expect(next.stored.items(in: .undelivered).count == 3)
+    }
+}

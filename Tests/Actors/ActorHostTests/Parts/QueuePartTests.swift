@@ -1,0 +1,98 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import PartitionStore
+import ScheduleCore
+import Testing
+import TimeAndChance
+import WorkflowCore
+
+@testable import ActorHost
+
+@Suite("Queues without a shard")
+struct QueuePartTests {
+    private let host: FakeHost
+    private var queues: QueuePart { host.parts.queues }
+
+    init() throws { host = try FakeHost(Workshops()) }
+
+    @discardableResult
+    private func send(
+        _ body: String, to queue: String = "jobs", waits: Bool = false, key: String? = nil
+    ) -> FakeRequest {
+        let (body, options) = (Payload(body), MessageOptions())
+        let operation: ActorRequest.Operation =
+            waits
+            ? .request(queue: queue, body: body, timeoutMillis: nil, options: options)
+            : .send(queue: queue, body: body, options: options)
+        let request = host.request(operation, key: key)
+        if host.lookUp(request) == .new {
+            queues.send(body, to: queue, options, waits: waits, nil, request.open, host)
+        }
+        host.commit()
+        return request
+    }
+
+    private func receive(key: String? = nil) throws -> Bool {
+        let delivery = MessageDelivery(delayMicros: 0, priority: 0, deduplicationKey: key)
+        return try queues.receive(Array("1".utf8), to: "jobs", delivery, position: { .wake(at: 0) }, host)
+    }
+
+    private func take(from host: FakeHost) -> [QueuedMessage] {
+        host.parts.queues.mailbox.take(from: ["jobs"], upTo: 10, at: host.now.rawValue)
+    }
+
+    @Test func acceptedMessagesSurviveInOrder() throws {
+        #expect(["1", "2", "3"].map { send($0).outcome } == ["accepted", "accepted", "queue.full"])
+        #expect(take(from: try host.reactivated()).map { Payload($0.body).text } == ["1", "2"])
+    }
+
+    @Test func invalidMessagesWriteNothing() {
+        #expect(send("\"text\"").outcome == "actor.validation_error")
+        #expect(send("1", waits: true).outcome != nil)
+        host.hasRunEnded = true
+        #expect(send("1").outcome == "actor.run_ended")
+        #expect(host.records.isEmpty)
+    }
+
+    @Test func aWaitingRunGetsTheMessageWithoutItBeingStored() {
+        host.awaitedQueue = "jobs"
+        #expect(send("1").outcome == "accepted")
+        #expect(host.handedOver.count == 1)
+        #expect(queues.mailbox.count == 0)
+        #expect(host.stored.items(in: .message).isEmpty)
+    }
+
+    @Test func aDeduplicationKeyAppliesWithinATurnAndAcrossSenders() throws {
+        host.result(of: "queueTwice")
+        #expect(try receive(key: "same"))
+        #expect(take(from: host).map { Payload($0.body).text } == ["1"])
+    }
+
+    @Test func aFullQueueHoldsOtherActorsBackUnlessTheActorIsParked() throws {
+        #expect(try [receive(), receive(), receive()] == [true, true, false])
+        host.isParked = true
+        #expect(try receive())
+    }
+
+    @Test func anExpiredMessageFailsItsSenderAndItsRepetitions() {
+        let request = send("1", to: "quotes", waits: true, key: "k")
+        host.now = host.now + .seconds(61)
+        queues.expire(in: ["quotes"], host)
+        #expect(request.outcome == nil)
+        host.commit()
+        #expect(request.outcome == "queue.message_expired")
+        #expect(send("1", to: "quotes", waits: true, key: "k").outcome == "queue.message_expired")
+        #expect(host.stored.items(in: .message).isEmpty)
+    }
+
+    @Test func aFailedMessageMovesToTheDeadLetterQueue() {
+        send("1")
+        let (operations, _) = queues.fail(
+            take(from: host).map(TakenMessage.init), ActorError.overloaded, host)
+        #expect(operations.count == 1)
+        #expect(queues.mailbox.counts.filter { $0.count > 0 }.map(\.queue) == ["failed"])
+    }
+}

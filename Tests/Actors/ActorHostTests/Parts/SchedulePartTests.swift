@@ -1,0 +1,73 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import PartitionStore
+import ScheduleCore
+import Testing
+import TimeAndChance
+import WorkflowCore
+
+@testable import ActorHost
+
+@Suite("Schedules without a shard")
+struct SchedulePartTests {
+    private let host: FakeHost
+    private var schedules: SchedulePart { host.parts.schedules }
+
+    init() throws { host = try FakeHost(Workshops()) }
+
+    private func fire(after seconds: Int) {
+        host.now = host.now + .seconds(seconds)
+        schedules.fireNext(at: host.now, host)
+    }
+
+    @Test func aFiringAndTheNextDueTimeShareOneRecord() throws {
+        host.result(of: "plan", "5")
+        fire(after: 59)
+        #expect(host.records.count == 1)
+        fire(after: 1)
+        #expect(host.records.count == 2)
+        host.commit()
+        let next = try host.reactivated()
+        #expect(next.result(of: "count") == "5")
+        #expect(next.parts.wakeTime == host.now + .seconds(60))
+    }
+
+    @Test func aFailedActionStillAdvancesItsSchedule() {
+        host.result(of: "plan", "-1")
+        fire(after: 60)
+        #expect(host.result(of: "count") == "0")
+        #expect(schedules.timer(host) == host.now + .seconds(60))
+    }
+
+    @Test func nothingFiresWhileTheHostForbidsIt() {
+        host.result(of: "plan", "5")
+        host.mayFireSchedules = false
+        fire(after: 60)
+        #expect(host.counters.firings == 0)
+        #expect(schedules.timer(host) == nil)
+        #expect(schedules.wakeTime == host.now, "the next owner must still fire it")
+    }
+
+    @Test func anInterruptedAsynchronousActionRestartsWithTheSameKey() throws {
+        host.result(of: "planSlow")
+        fire(after: 60)
+        #expect(host.ownRequests.isEmpty, "the start is committed first")
+        host.commit()
+        let next = try host.reactivated()
+        next.parts.schedules.fireNext(at: host.now, next)
+        next.commit()
+        let repeated = try #require(next.ownRequests.first)
+        #expect(repeated.request.identity == host.ownRequests.first?.request.identity)
+        repeated.done(.success(.output(Payload("1"))))
+        #expect(next.parts.wakeTime == nil)
+    }
+
+    @Test func schedulesNeedFormatVersion2() {
+        host.admission.version = .v1
+        #expect(host.result(of: "plan", "5") == "cluster.upgrade_pending")
+        #expect(schedules.book.isEmpty)
+    }
+}

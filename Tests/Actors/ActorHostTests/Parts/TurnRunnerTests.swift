@@ -1,0 +1,79 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import PartitionStore
+import ScheduleCore
+import Testing
+import TimeAndChance
+import WorkflowCore
+
+@testable import ActorHost
+
+@Suite("Turns without a shard")
+struct TurnRunnerTests {
+    private let host: FakeHost
+
+    init() throws {
+        host = try FakeHost(Workshops())
+        host.parts.database.migrate(isInterrupted: false, host) { #expect($0 == nil) }
+        host.record([]) {}
+        host.commit()
+    }
+
+    @Test func allEffectsOfATurnShareOneRecord() throws {
+        let before = host.records.count
+        host.result(of: "everything")
+        #expect(host.records.count == before + 1)
+        #expect(host.turnsRecorded.last?.posts.count == 1)
+        #expect(host.result(of: "tools") == "1")
+        let next = try host.reactivated()
+        #expect(next.result(of: "count") == "1")
+        #expect(next.parts.queues.mailbox.count == 1)
+        #expect(next.parts.events.retained.last("finished", count: 2).count == 1)
+        #expect(next.parts.wakeTime == host.now + .seconds(60))
+    }
+
+    /// The outbox is the last part with a check, so an earlier part that changed too soon shows here.
+    @Test func aRejectedEffectRollsBackAllParts() {
+        host.isOutboxFull = true
+        let before = host.records.count
+        #expect(host.result(of: "everything") == "outbox.full")
+        #expect(host.records.count == before)
+        #expect(host.result(of: "count") == "0")
+        #expect(host.result(of: "tools") == "0")
+        #expect(host.parts.queues.mailbox.count == 0)
+        #expect(host.parts.events.retained.last("finished", count: 2).isEmpty)
+        #expect(host.parts.schedules.book.isEmpty)
+    }
+
+    @Test func pendingOperationsCountTowardTheSizeLimit() {
+        host.addToCommit([.set(.input, [UInt8](repeating: 0, count: RecordAdmission.turnBytesMax))])
+        #expect(host.result(of: "add", "1") == "message.too_large")
+        #expect(host.result(of: "count") == "0")
+    }
+
+    @Test func aFailedHookReportsItsErrorAndRecordsNothing() {
+        var reported: (any Error)?
+        let turn = host.turns.performHook("onWake", failed: { reported = $0 }, { throw CancellationError() })
+        #expect(turn == nil)
+        #expect(reported is CancellationError)
+    }
+
+    @Test func callersSeeOnlyActorErrors() {
+        struct Secret: Error {}
+        #expect(host.turns.publicError(Secret(), of: "a test") == .internalError)
+        #expect(host.turns.publicError(ActorError.overloaded, of: "a test") == .overloaded)
+    }
+
+    @Test func partsDoNotRetainTheirHost() throws {
+        var other: FakeHost? = try FakeHost(Workshops())
+        weak let weakHost = other
+        weak let weakParts = other?.parts
+        other?.result(of: "plan", "1", key: "k")
+        other = nil
+        #expect(weakHost == nil)
+        #expect(weakParts == nil)
+    }
+}
