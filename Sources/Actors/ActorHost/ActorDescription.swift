@@ -11,7 +11,7 @@ import WorkflowCore
 /// What is told of an actor, as JSON.
 enum ActorDescription {
     static func of(_ actor: LiveActor) -> Payload {
-        if actor.phase == .awake, !actor.isParked { actor.run.describe() }
+        if actor.lifecycle.isActive, !actor.isParked { actor.run.describe() }
         return describe(
             actor.address, createdAt: actor.createdAt, state: actor.instance.encodedState, input: actor.input,
             run: actor.run.record, parking: actor.parking, queues: actor.mailbox.counts,

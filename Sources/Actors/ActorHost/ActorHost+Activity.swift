@@ -47,16 +47,19 @@ extension ActorHost {
 extension Shard {
     fileprivate var activity: HostActivity {
         var activity = HostActivity()
-        let busy = live.values.first { !$0.isAtRest }
+        let actors = live.values
+        let busy = actors.first { !$0.isAtRest }
         activity.busiest = busy.map { "\($0.address)" }
         activity.next = timers.next()
-        let isDue = activity.next.map { $0 <= clock.reading().wall.rawValue } ?? false
-        let isStarting = startsLeft.load(ordering: .relaxed) > 0
-        activity.isBusy = busy != nil || isDue || isStarting || !events.isEmpty || !reviving.isEmpty
-        activity.effect = live.values.lazy.flatMap(\.code.steps.values).first(where: \.isRunning)?
+        let isDue = activity.next.map { $0 <= time.clock.reading().wall.rawValue } ?? false
+        let isStarting = partitions.startsLeft.load(ordering: .relaxed) > 0
+        activity.isBusy =
+            busy != nil || isDue || isStarting || partitions.hasUnprocessedWork
+            || partitions.values.contains(where: \.dispatcher.isBusy)
+        activity.effect = actors.lazy.flatMap(\.code.steps.values).first(where: \.isRunning)?
             .describe(isTurn: false)
-        activity.attempts = live.values.reduce(0) { $0 + $1.run.attempts }
-        activity.hasMail = !mailBusy.isEmpty
+        activity.attempts = actors.reduce(0) { $0 + $1.run.attempts }
+        activity.hasMail = !courier.busy.isEmpty
         activity.done = counters.records + counters.requests + counters.steps
         return activity
     }
@@ -65,6 +68,7 @@ extension Shard {
 extension LiveActor {
     /// Whether it waits, or effects of its steps run, and nothing else goes on.
     fileprivate var isAtRest: Bool {
-        phase == .awake && turn == nil && heldWork.isEmpty && actions.isEmpty && (isRunEnded || run.isAtRest)
+        lifecycle.isActive && turn == nil && slot.queue.afterTurn.isEmpty && actions.isEmpty
+            && (isRunEnded || run.isAtRest)
     }
 }

@@ -11,19 +11,12 @@ extension ActorHost {
     package func holdMessages(for time: Duration) async -> [PartitionID: LogPosition] {
         var ends: [PartitionID: LogPosition] = [:]
         for shard in shards {
-            let own = await shard.executor.run { shard.holdMessages(for: time) }
+            let own = await shard.executor.run {
+                shard.courier.heldUntil = ContinuousClock.now + time
+                return shard.partitions.values.filter(\.isServing).map { ($0.id, $0.position) }
+            }
             ends.merge(own) { $1 }
         }
         return ends
     }
-}
-
-extension Shard {
-    fileprivate func holdMessages(for time: Duration) -> [PartitionID: LogPosition] {
-        messagesHeldUntil = ContinuousClock.now + time
-        return Dictionary(
-            uniqueKeysWithValues: partitions.values.filter(\.isServing).map { ($0.id, $0.position) })
-    }
-
-    var holdsMessages: Bool { messagesHeldUntil.map { ContinuousClock.now < $0 } ?? false }
 }

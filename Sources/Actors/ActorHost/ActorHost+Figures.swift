@@ -5,7 +5,7 @@ import WorkflowCore
 
 extension ActorHost {
     public func figures() async -> [NodeFigure] {
-        let now = shards[0].clock.reading().wall
+        let now = shards[0].time.clock.reading().wall
         return await counts() + delays() + census.figures(of: servedPartitions(), in: store, at: now)
     }
 
@@ -37,10 +37,11 @@ extension ActorHost {
         for shard in shards {
             let own = await shard.executor.run {
                 var kinds: [String: Int] = [:]
-                for address in shard.live.keys { kinds[address.kind.name, default: 0] += 1 }
-                return (
-                    shard.counters, kinds, shard.timers.count, shard.parkedRuns.count, shard.unreadable.count
-                )
+                for actor in shard.live.values { kinds[actor.address.kind.name, default: 0] += 1 }
+                let actors = shard.partitions.values.map(\.actors)
+                let stalled = actors.reduce(0) { $0 + $1.stalled.count }
+                let unreadable = actors.reduce(0) { $0 + $1.unreadable.count }
+                return (shard.counters, kinds, shard.timers.count, stalled, unreadable)
             }
             total.add(own.0)
             live.merge(own.1, uniquingKeysWith: +)

@@ -148,58 +148,20 @@ extension ActorHost {
     }
 }
 
-/// Actors that were created lately, for as long as the tables may lack them.
-struct Newcomers {
-    private struct Entry {
-        var id: ActorID
-        var partition: PartitionID
-        var address: ActorAddress
-    }
-
-    private var entries: [Entry] = []
-    /// Looks at all of them only when they have doubled, so that a creation costs the same however many are
-    /// there.
-    private var nextCheck = 256
-
-    /// - Parameter applied: how far the tables of a partition are.
-    mutating func add(
-        _ id: ActorID, _ partition: PartitionID, _ address: ActorAddress,
-        applied: (PartitionID) -> LogPosition
-    ) {
-        if entries.count >= nextCheck { forget(applied) }
-        entries.append(Entry(id: id, partition: partition, address: address))
-    }
-
-    /// Lets go of those that the tables have.
-    mutating func forget(_ applied: (PartitionID) -> LogPosition) {
-        entries.removeAll { applied($0.partition).rawValue >= $0.id.rawValue }
-        nextCheck = max(256, 2 * entries.count)
-    }
-
-    /// Those for which `isWanted` says yes, given the actor and its creation's place in its partition's log.
-    func addresses(where isWanted: (ActorID, PartitionID, ActorAddress) -> Bool) -> [ActorAddress] {
-        entries.filter { isWanted($0.id, $0.partition, $0.address) }.map(\.address)
-    }
-}
-
 extension Shard {
     /// Actors that were created lately and are there for good.
     fileprivate func newcomers(kind: String?, after: ActorAddress?) -> [ActorAddress] {
-        newcomers.forget { store.appliedPosition(of: $0) }
-        return newcomers.addresses { id, partition, address in
-            guard kind.map({ address.kind.name == $0 }) ?? true, after.map({ address > $0 }) ?? true,
-                let log = partitions[partition], log.isServing, log.committed.rawValue >= id.rawValue,
-                let actor = live[address], actor.id == id
-            else { return false }
-            return actor.run.record.status != .destroyed
-        }
+        partitions.values.filter(\.isServing).flatMap(\.actors.committedNewcomers)
+            .filter { $0.run.record.status != .destroyed }.map(\.address)
+            .filter { address in kind.map { address.kind.name == $0 } ?? true }
+            .filter { address in after.map { address > $0 } ?? true }
     }
 
     fileprivate func describe(_ addresses: [ActorAddress], bytesMax: Int) -> [ActorAddress: Payload?] {
         var found: [ActorAddress: Payload?] = [:]
         var bytes = 0
         for address in addresses where bytes <= bytesMax {
-            guard let actor = live[address], actor.phase != .lost else { continue }
+            guard let actor = partition(of: address)?.actors[address] else { continue }
             guard actor.run.record.status != .destroyed else {
                 found[address] = .some(nil)
                 continue

@@ -9,12 +9,15 @@ extension ActorHost {
     public func deliver(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
         guard isWellAddressed(batch) else { return done(.unavailable) }
         let shard = shard(of: batch.destination)
-        shard.executor.post { shard.receive(batch, done) }
+        shard.executor.post {
+            guard let log = shard.partitions[batch.destination] else { return done(.unavailable) }
+            log.inbox.receive(batch, done)
+        }
     }
 
     /// Somebody has begun to serve a partition: what waits for it is sent without further delay.
     public func retryMessages(to partition: PartitionID) {
-        for shard in shards { shard.executor.post { shard.retryMail(to: partition) } }
+        for shard in shards { shard.executor.post { shard.courier.retry(to: partition, on: shard) } }
     }
 
     /// Carries a batch to its partition, here or elsewhere.
@@ -24,9 +27,9 @@ extension ActorHost {
     ) {
         let shard = shard(of: batch.destination)
         shard.executor.post {
-            if shard.partitions[batch.destination] != nil {
+            if let log = shard.partitions[batch.destination] {
                 // Or is about to be served, and then asks for it again.
-                shard.receive(batch, done)
+                log.inbox.receive(batch, done)
             } else if let carrier {
                 carrier.carry(batch, done)
             } else {

@@ -39,7 +39,7 @@ extension ActorHost {
 
     /// Settles every actor, as a stop in good order does.
     package func beginStop() {
-        for shard in shards { shard.executor.post { shard.beginStop() } }
+        for shard in shards { shard.executor.post { shard.stop.settleActors(of: shard) } }
     }
 
     /// Forgets everything, like a crash: no record, reply or message leaves any more, and the code of runs,
@@ -47,9 +47,10 @@ extension ActorHost {
     package func dissolve() {
         for shard in shards {
             shard.executor.post {
-                shard.isStopping = true
-                shard.handle(
-                    shard.partitions.values.sorted { $0.id < $1.id }.map { .standDown($0.id, $0.epoch) })
+                shard.stop.isStopping = true
+                shard.partitions.handle(
+                    shard.partitions.values.sorted { $0.id < $1.id }.map { .standDown($0.id, $0.epoch) },
+                    on: shard)
             }
         }
         var rounds = 0
@@ -72,6 +73,6 @@ extension ActorHost {
     /// Parks an actor in memory as if its code had harmed the node; for tests.
     package func quarantine(_ actor: ActorAddress, _ reason: String) async {
         let shard = shard(of: ring.partition(of: actor))
-        await shard.executor.run { shard.live[actor]?.park(.quarantined, reason) }
+        await shard.executor.run { shard.partition(of: actor)?.actors[actor]?.park(.quarantined, reason) }
     }
 }

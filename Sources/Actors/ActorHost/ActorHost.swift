@@ -54,11 +54,11 @@ public final class ActorHost: ActorService {
         scheduleReviews = shards.map(ScheduleReview.init)
         zonePolling = clock.isReal ? ScheduleReview.poll(scheduleReviews) : nil
         for (shard, review) in zip(shards, scheduleReviews) {
-            shard.carry = { [weak self] batch, done in
+            shard.courier.carry = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
                 carry(batch, by: carrier, done)
             }
-            shard.onServing = { [weak self] partition in
+            shard.partitions.onServing = { [weak self] partition in
                 self?.retryMessages(to: partition)
                 review.add(partition)
             }
@@ -68,15 +68,20 @@ public final class ActorHost: ActorService {
             }
         }
         store.setOnApplied { marks in
-            Self.share(marks, shards, \.partition) { shard, marks in shard.applied(marks) }
+            Self.share(marks, shards, \.partition) { shard, marks in
+                for mark in marks { shard.partitions[mark.partition]?.didApply(through: mark.position) }
+            }
         }
-        for shard in shards { shard.start() }
+        for (index, shard) in shards.enumerated() { shard.start(index: index) }
         store.start(
             onEvents: { events in
                 for case .lead(let partition, _, _) in events {
-                    shards[Int(partition.rawValue) % shards.count].startsLeft.add(1, ordering: .relaxed)
+                    shards[Int(partition.rawValue) % shards.count].partitions.startsLeft.add(
+                        1, ordering: .relaxed)
                 }
-                Self.share(events, shards, \.partition) { shard, events in shard.handle(events) }
+                Self.share(events, shards, \.partition) { shard, events in
+                    shard.partitions.handle(events, on: shard)
+                }
             }, onFailure: onFailure)
     }
 
@@ -109,7 +114,7 @@ public final class ActorHost: ActorService {
     }
 
     /// Whether partitions are still to be taken over, or actors that were due at the start to be woken.
-    package var isStarting: Bool { shards.contains { $0.startsLeft.load(ordering: .relaxed) > 0 } }
+    package var isStarting: Bool { shards.contains { $0.partitions.startsLeft.load(ordering: .relaxed) > 0 } }
 
     /// The wall clock of tests has moved: looks at the timers.
     package func clockMoved() {
@@ -126,7 +131,10 @@ public final class ActorHost: ActorService {
     /// Asks for a good end of an epoch that is about to be over, or takes that back.
     package func handOver(_ partition: PartitionID, _ epoch: Epoch, _ request: HandoverRequest) {
         let shard = shard(of: partition)
-        shard.executor.post { shard.handOver(partition, epoch, request) }
+        shard.executor.post {
+            guard let log = shard.partitions[partition], log.epoch == epoch, !shard.isStopping else { return }
+            log.handover.handle(request)
+        }
     }
 
     // MARK: ActorService
@@ -153,7 +161,7 @@ public final class ActorHost: ActorService {
         // The token encodes the partition, so that `abandon` searches only that partition's requests.
         let token = RequestToken(rawValue: number * UInt64(ring.partitionCount) + UInt64(partition.rawValue))
         let deadline = request.timeLeftMillis.map {
-            ShardRequest.deadline(in: $0, from: shard.clock.reading().monotonic)
+            ShardRequest.deadline(in: $0, from: shard.time.clock.reading().monotonic)
         }
         let work = ShardRequest(
             token: token, request: request, partition: partition, deadline: deadline, reply: reply)
@@ -189,16 +197,20 @@ public final class ActorHost: ActorService {
         let (shard, partition) = shard(of: actor)
         subscriptions.withLock { $0[id] = actor }
         shard.executor.post {
-            let subscriber = Shard.Subscriber(id: id, event: event, after: position, deliver: deliver)
-            shard.subscribe(subscriber, to: actor, in: partition)
+            let subscriber = Subscriber(
+                id: id, address: actor, event: event, after: position, deliver: deliver)
+            guard let log = shard.partitions[partition] else { return subscriber.end(.notOwner) }
+            log.subscriptions.subscribe(subscriber)
         }
         return id
     }
 
     public func unsubscribe(_ subscription: SubscriptionID) {
         guard let actor = subscriptions.withLock({ $0.removeValue(forKey: subscription) }) else { return }
-        let (shard, _) = shard(of: actor)
-        shard.executor.post { shard.unsubscribe(subscription, from: actor) }
+        let (shard, partition) = shard(of: actor)
+        shard.executor.post {
+            shard.partitions[partition]?.subscriptions.unsubscribe(subscription, from: actor)
+        }
     }
 
     public func status() async -> Payload {
@@ -208,7 +220,7 @@ public final class ActorHost: ActorService {
         var served = 0
         for shard in shards {
             let (counters, count, due, own) = await shard.executor.run {
-                (shard.counters, shard.live.count, shard.timers.count, shard.served.count)
+                (shard.counters, shard.live.count, shard.timers.count, shard.partitions.served.count)
             }
             served += own
             total.add(counters)
@@ -246,7 +258,7 @@ public final class ActorHost: ActorService {
     /// The partitions in which turns run on this node, in order.
     package func servedPartitions() async -> [PartitionID] {
         var served: [PartitionID] = []
-        for shard in shards { served += await shard.executor.run { shard.served } }
+        for shard in shards { served += await shard.executor.run { shard.partitions.served } }
         return served.sorted()
     }
 
@@ -259,7 +271,7 @@ public final class ActorHost: ActorService {
     /// closes the store (A7: nothing that was accepted is lost).
     public func stop() async throws {
         await endSteps(within: patience)
-        for shard in shards { await shard.executor.run { shard.beginStop() } }
+        for shard in shards { await shard.executor.run { shard.stop.settleActors(of: shard) } }
         for shard in shards {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<Void, Never>) in
                 shard.executor.post { shard.whenAllCommitted { _ in continuation.resume() } }
@@ -274,10 +286,10 @@ extension ActorHost {
     private func endSteps(within limit: Duration) async {
         guard limit > .zero else { return }
         let (ended, continuation) = AsyncStream<Void>.makeStream()
-        for shard in shards { shard.executor.post { shard.endSteps { continuation.yield() } } }
+        for shard in shards { shard.executor.post { shard.stop.endSteps { continuation.yield() } } }
         let watch = Task { [shards] in
             try await Task.sleep(for: limit)
-            for shard in shards { shard.executor.post { shard.giveUpSteps() } }
+            for shard in shards { shard.executor.post { shard.stop.giveUpSteps() } }
         }
         var left = shards.count
         for await _ in ended {
@@ -293,47 +305,6 @@ extension ShardExecutor {
     @concurrent func run<Value: Sendable>(_ body: @escaping @Sendable () -> Value) async -> Value {
         await withUnsafeContinuation { continuation in
             post { continuation.resume(returning: body()) }
-        }
-    }
-}
-
-extension Shard {
-    /// The partitions in which turns run, in order.
-    var served: [PartitionID] { partitions.values.filter(\.isServing).map(\.id).sorted() }
-
-    /// Calls `then` when everything that was appended so far is committed, in all partitions in which turns
-    /// run; with false, if one of them was given up before.
-    func whenAllCommitted(_ then: @escaping @Sendable (Bool) -> Void) {
-        let open = partitions.values.filter { $0.isTakenOver && !$0.isCommitted }
-        guard !open.isEmpty else { return then(true) }
-        var left = open.count
-        var areCommitted = true
-        for log in open {
-            let release = Release.told { isCommitted in
-                left -= 1
-                areCommitted = areCommitted && isCommitted
-                if left == 0 { then(areCommitted) }
-            }
-            whenCommitted(log, release)
-        }
-    }
-
-    func abandon(_ token: RequestToken, in partition: PartitionID) {
-        guard let log = partitions[partition] else { return }
-        log.arrivals.removeAll { arrival in
-            guard case .request(let request) = arrival, request.token == token else { return false }
-            request.abandon()
-            return true
-        }
-        guard let request = log.open.all.first(where: { $0.token == token }) else { return }
-        let address = request.request.target
-        if let index = runWaiters[address]?.firstIndex(where: { $0 === request }) {
-            runWaiters[address]?.remove(at: index)
-            if runWaiters[address]?.isEmpty == true { runWaiters[address] = nil }
-            request.abandon()
-        }
-        if let actor = live[address], !actor.waiters.isEmpty || actor.phase == .departing {
-            actor.abandon(token)
         }
     }
 }

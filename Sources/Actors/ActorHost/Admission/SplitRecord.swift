@@ -90,37 +90,3 @@ package enum SplitRecord {
         return body
     }
 }
-
-extension Shard {
-    /// Appends an oversized record that `RecordAdmission` has admitted.
-    func appendInParts(_ body: TurnBody, to log: OwnedPartition) -> LogPosition {
-        guard let records = try? SplitRecord.records(replacing: body) else {
-            // Sound: admission has decoded the same bytes. Stopping is safer than acknowledging them.
-            preconditionFailure("an admitted record of \(body.byteCount) bytes cannot be split")
-        }
-        log.commitTogether(next: records.count)
-        for record in records { _ = append(record, to: log) }
-        return log.position
-    }
-
-    /// Whether the partition can be served. If the previous owner left a split record unfinished, this
-    /// finishes it, and `catchUp` runs again when the state store has applied the result.
-    func hasNoUnfinishedRecord(_ log: OwnedPartition) -> Bool {
-        let timer = TimerKey(partition: log.id, actor: .partition)
-        let staged: [StoredItem]
-        do { staged = try store.items(of: .partition, in: log.id, space: SplitRecord.space) } catch {
-            if error.mayPass { readLater(timer, error) }
-            // If the state store is damaged, each request reports that.
-            return !error.mayPass
-        }
-        guard !staged.isEmpty else { return true }
-        do {
-            for record in try SplitRecord.records(finishing: staged) { _ = append(record, to: log) }
-            log.awaitAppendedRecords()
-            appliedWanted.insert(log.id)
-        } catch {
-            logger.critical("partition \(log.id.rawValue) cannot finish a partly written change: \(error)")
-        }
-        return false
-    }
-}

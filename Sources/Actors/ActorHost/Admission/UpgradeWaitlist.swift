@@ -67,27 +67,23 @@ extension Shard {
         }
         // Each is a job of its own, because user code may trap.
         for (key, entry) in ready.actors { executor.post { [self] in resume(key, entry) } }
-        for call in ready.calls {
-            // Used on the shard only.
-            nonisolated(unsafe) let call = call
-            executor.post { call() }
-        }
+        for call in ready.calls { post(call) }
     }
 
     private func resume(_ key: TimerKey, _ entry: UpgradeWaitlist.Entry) {
         guard let log = partitions[key.partition], !isStopping else { return }
         let actor = log.actors[key.actor]
-        guard log.isServing, actor.map({ $0.phase == .awake && $0.turn == nil }) ?? true else {
+        guard log.isServing, actor.map({ $0.lifecycle.isActive && $0.turn == nil }) ?? true else {
             return upgradeWaitlist.add(key, entry.address, until: store.formatVersion) {
                 $0.resumesRun = $0.resumesRun || entry.resumesRun
                 $0.repeatsWakeHook = $0.repeatsWakeHook || entry.repeatsWakeHook
             }
         }
-        if entry.resumesRun { parkedRuns.remove(key) }
+        if entry.resumesRun { log.actors.stalled.remove(key.actor) }
         if let actor { return actor.resumeAfterUpgrade(entry) }
         timers.schedule(key, at: reading.wall.rawValue)
-        if !clock.isReal { executor.nudge() }
-        if log.parkedCalls[entry.address] != nil { resumeCalls(to: entry.address, in: log) }
+        checkTimersSoon()
+        if log.calls.hasSuspended(to: entry.address) { log.calls.resume(to: entry.address) }
     }
 }
 
@@ -103,11 +99,10 @@ extension LiveActor {
         guard run.record.parking == nil else { return }
         guard !isParked else {
             // Its migrations or its quarantine waited. The next activation loads its code.
-            isReleased = true
-            return comeAgain()
+            return comeAgain(.releaseAndReload)
         }
         if entry.repeatsWakeHook { performWakeHook() }
-        guard entry.resumesRun, phase == .awake, run.record.status == .stalled else { return }
+        guard entry.resumesRun, lifecycle.isActive, run.record.status == .stalled else { return }
         run.resume(at: now)
         goOn([]) {}
     }

@@ -56,7 +56,7 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
 
     @concurrent func settle() async throws {
         try await onShard { [actor] (call: OpenOperation<Void>) in
-            guard actor.phase != .lost, !actor.commit.isDiscarded else { return call.lose() }
+            guard !actor.lifecycle.isLost, !actor.commit.isDiscarded else { return call.lose() }
             actor.whenCommitted { call.resume(.success(())) }
         }
     }
@@ -77,7 +77,7 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
 
     @concurrent func call(_ outgoing: OutgoingCall) async throws -> [UInt8] {
         let reply: ActorReply = try await onShard { [actor, action] call in
-            guard actor.phase != .lost, !action.isOver else { return call.lose() }
+            guard !actor.lifecycle.isLost, !action.isOver else { return call.lose() }
             let (now, deadline) = (actor.now.rawValue, action.deadline.rawValue)
             let request = ActorRequest(
                 target: outgoing.target, operation: .action(outgoing.action, input: Payload(outgoing.input)),

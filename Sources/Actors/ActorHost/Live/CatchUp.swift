@@ -66,7 +66,7 @@ extension LiveActor {
         shard.executor.performNext { [self] in
             whenFree { [self] in
                 code.catchUp?.isCheckQueued = false
-                if phase == .awake, code.catchUp != nil { timerFired() }
+                if lifecycle.isActive, code.catchUp != nil { timerFired() }
             }
         }
     }
@@ -81,7 +81,7 @@ extension LiveActor {
             code.catchUp?.branchEnds = []
             code.catchUp?.hasWaitingCommands = false
             for end in catchUp.branchEnds { end() }
-            if catchUp.hasWaitingCommands { shard.revive(takeParkedRequests(), of: address) }
+            if catchUp.hasWaitingCommands { log.dispatcher.unblock(slot) }
         }
         if isOver { return time }
         guard run.isAtRest else { return nil }

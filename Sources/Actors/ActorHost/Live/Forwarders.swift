@@ -81,7 +81,7 @@ extension LiveActor {
     func receive(
         _ body: [UInt8], to queue: String, _ delivery: MessageDelivery, at place: MessagePlace
     ) throws(ActorError) -> Bool {
-        try parts.queues.receive(body, to: queue, delivery, position: { shard.note(place) }, self)
+        try parts.queues.receive(body, to: queue, delivery, position: { log.inbox.note(place) }, self)
     }
 
     func takeBack(_ message: UndeliveredMessage, _ note: TurnOperation) {

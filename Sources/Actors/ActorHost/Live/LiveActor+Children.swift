@@ -67,7 +67,7 @@ extension LiveActor {
         }
         return calls.compactMap { child, action, input in
             ActorAddress(path: child).map {
-                shard.post(message(.call(action: action, input: input), to: $0), from: log).operation
+                log.outbox.post(message(.call(action: action, input: input), to: $0)).operation
             }
         }
     }

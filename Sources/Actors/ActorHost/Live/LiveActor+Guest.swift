@@ -52,7 +52,9 @@ extension LiveActor {
             (turn, turnCaller) = (nil, nil)
             // Others may have been asked for something meanwhile.
             shard.caller = caller
-            if !heldWork.isEmpty || phase == .awake && !parked.isEmpty { goOnAfterTurn() }
+            if !slot.queue.afterTurn.isEmpty || lifecycle.isActive && slot.queue.hasBlocked {
+                goOnAfterTurn()
+            }
         }
         return try shard.executor.admit(self, body)
     }
@@ -69,7 +71,7 @@ extension LiveActor {
 
     /// Calls `body` when no turn of the actor runs: at once, or soon.
     func whenFree(_ body: @escaping () -> Void) {
-        if turn == nil { body() } else { heldWork.append(body) }
+        if turn == nil { body() } else { slot.queue.afterTurn.append(body) }
     }
 
     /// The turn has taken so long that others came meanwhile. Each goes on by itself, because users' code
@@ -78,11 +80,11 @@ extension LiveActor {
         shard.executor.post { [self] in
             // The end of another turn comes back here.
             guard turn == nil else { return }
-            if let body = heldWork.popFirst() {
+            if let body = slot.queue.afterTurn.popFirst() {
                 goOnAfterTurn()
                 return body()
             }
-            if phase == .awake { shard.revive(takeParkedRequests(), of: address) }
+            if lifecycle.isActive { log.dispatcher.unblock(slot) }
         }
     }
 }
@@ -111,9 +113,9 @@ extension LiveActor: Guest {
         }
         // A turn that goes on belongs to this life, and must have ended before the next one begins.
         whenFree { [self] in
-            let isHeld = if case .held = loss { true } else { false }
-            guard id != .partition else { return shard.dropUnborn(self) }
-            if !strike(reason, isLast: isHeld) { comeAgain() }
+            let isStuck = if case .held = loss { true } else { false }
+            guard id != .partition else { return log.actors.creationTrapped(self) }
+            if !strike(reason, isLast: isStuck) { comeAgain() }
         }
     }
 
@@ -132,7 +134,7 @@ extension LiveActor: Guest {
         case .message(let message, let place, let done):
             // What cannot be performed yet is sent again.
             guard isAction, case .call = message.content else { return done(.unavailable) }
-            shard.refuse(message, place, error)
+            place.log.inbox.reject(message, place, error)
             let result = BatchResult.received(through: place.number, isHeld: false)
             shard.whenCommitted(place.log, .told { done($0 ? result : .unavailable) })
         }
@@ -159,7 +161,7 @@ extension LiveActor: Guest {
     /// - Returns: whether the actor is parked, or on its way out of memory.
     @discardableResult
     func strike(_ reason: String, isLast: Bool) -> Bool {
-        guard phase != .lost, shard.live[address] === self else {
+        guard lifecycle.isInMemory else {
             shard.logger.warning(
                 "\(address) is no longer in memory; this failure does not count toward its quarantine")
             return true
@@ -168,7 +170,7 @@ extension LiveActor: Guest {
         guard isLast || mustPark else {
             // One that is on its way out has the same code in its next life.
             record([]) {}
-            return phase == .departing
+            return lifecycle.isLeaving
         }
         park(.quarantined, reason)
         return true
@@ -182,15 +184,17 @@ extension LiveActor: Guest {
     }
 
     /// Leaves memory without any of its code being entered, and comes back at once from its last record.
-    func comeAgain() {
-        guard phase == .awake else { return }
-        (phase, comesBack) = (.departing, true)
+    func comeAgain() { comeAgain(.reload) }
+
+    func comeAgain(_ departure: Lifecycle.Departure) {
+        guard lifecycle.isActive else { return }
+        lifecycle.leave(departure)
         interruptSteps()
         run.comeAgain()
         recordWake()
         endActions(.moved)
         closeRun()
-        whenCommitted { [self] in shard.depart(self) }
+        whenCommitted { [self] in log.actors.unload(self) }
     }
 }
 

@@ -13,11 +13,11 @@ extension LiveActor {
         closeRun(isCancelled: !onlyWaited)
         let tasks = code.tasks
         whenCommitted { [self] in
-            guard !tasks.isEmpty else { return shard.depart(self) }
+            guard !tasks.isEmpty else { return log.actors.unload(self) }
             shard.timers.schedule(timerKey, at: shard.reading.wall.rawValue + Self.patienceMicros)
             Task(executorPreference: shard.executor) { [self] in
                 for task in tasks { await task.value }
-                shard.executor.perform { self.shard.depart(self) }
+                shard.executor.perform { self.log.actors.unload(self) }
             }
         }
     }
@@ -25,7 +25,7 @@ extension LiveActor {
     /// Leaves because the partition is handed over. An actor that is in a turn still stays, and what the turn
     /// does counts if it is committed before the epoch ends.
     func leaveInOrder() {
-        guard phase == .awake, turn == nil else { return }
+        guard lifecycle.isActive, turn == nil else { return }
         endActions(.moved)
         moveWaiters()
         hibernate()
@@ -36,9 +36,9 @@ extension LiveActor {
 
     /// The code has had its time.
     func departAnyway() {
-        guard phase == .departing, !hasDeparted else { return }
+        guard case .leaving = lifecycle else { return }
         cancelRun()
-        shard.depart(self)
+        log.actors.unload(self)
     }
 
     /// Lets nothing more of the run happen in this life: every wait and later operation throws (W45).
@@ -62,14 +62,14 @@ extension LiveActor {
         let countMax = Self.callsAfterEndMax + code.branches.count
         guard code.callsAfterEnd > countMax else { return false }
         code.isLeft = true
-        if code.callsAfterEnd == countMax + 1, shard.stubbornKinds.insert(address.kind.name).inserted {
+        if code.callsAfterEnd == countMax + 1, shard.live.stubbornKinds.insert(address.kind.name).inserted {
             shard.logger.warning(
                 """
                 the run of \(address) caught the error that suspends it, so actors of this kind cannot \
                 hibernate while they wait; catch `StepFailure` instead of all errors
                 """)
         }
-        if phase == .departing { departAnyway() }
+        if lifecycle.isLeaving { departAnyway() }
         // Its next code waits for the end of this one, which never comes.
         if code.isReplayAwaited {
             whenFree { [self] in if code.isReplayAwaited, !isRunEnded { comeAgain() } }
@@ -78,11 +78,4 @@ extension LiveActor {
     }
 
     static let callsAfterEndMax = 16
-}
-
-extension Shard {
-    /// Cancels a task, whose handlers must not hold up the shard.
-    func cancel(_ task: Task<Void, Never>) {
-        if settings.steppedSeed == nil { Canceller.shared.cancel(task) } else { task.cancel() }
-    }
 }

@@ -51,7 +51,7 @@ extension LiveActor {
         pages.name(id)
         recordInBatches(remainder)
         if !turn.broadcasts.isEmpty {
-            whenCommitted { [self] in shard.publish(turn.broadcasts, of: address) }
+            whenCommitted { [self] in log.subscriptions.publish(turn.broadcasts, of: address) }
         }
     }
 
@@ -83,12 +83,12 @@ extension LiveActor {
     /// After it came from storage: `onWake`, then the run.
     func wake() {
         guard !isParked else {
-            shard.settings.rehearsal?(parking?.reason ?? refusal?.message)
+            shard.settings.rehearsal?(parking?.reason ?? lifecycle.rejection?.message)
             return arm()
         }
         let crashed = commit.wake == .interrupted && !run.record.status.hasEnded
         // A run that stalled in this process finds the same code (W7).
-        let isTried = run.record.status == .stalled && shard.parkedRuns.contains(timerKey)
+        let isTried = run.record.status == .stalled && log.actors.stalled.contains(id)
         if isTried || run.record.status == .paused { run.stay() }
         if wakesLate, !run.isClosed, !run.record.status.hasEnded { beginCatchUp() }
         // The migrations have a record of their own, because each record has a limit.
@@ -118,17 +118,17 @@ extension LiveActor {
     /// A busy actor is looked at again after that time, so none at all would keep its shard from sleeping.
     var idleMicros: UInt64 {
         let micros = UInt64(clamping: (shard.settings.idleOverride ?? options.idle).wholeMicroseconds)
-        return micros < 1_000 && shard.clock.isReal ? 1_000 : micros
+        return micros < 1_000 && shard.time.clock.isReal ? 1_000 : micros
     }
 
     /// Whether nothing happens but waiting.
     var isQuiet: Bool {
-        phase == .awake && turn == nil && waiters.isEmpty && (isRunEnded || run.isWaiting)
+        lifecycle.isActive && turn == nil && slot.queue.senders.isEmpty && (isRunEnded || run.isWaiting)
             && log.isCommitted && !parts.isBusy(at: now)
     }
 
     /// Whether something runs that a change of owner would cut off.
-    var isWorking: Bool { phase == .awake && (turn != nil || run.attempts > 0 || !actions.isEmpty) }
+    var isWorking: Bool { lifecycle.isActive && (turn != nil || run.attempts > 0 || !actions.isEmpty) }
 
     @discardableResult
     func hibernateIfPossible() -> Bool {
@@ -143,8 +143,8 @@ extension LiveActor {
             record(turn) {}
         }
         // It may have ended itself.
-        guard phase == .awake else { return }
-        phase = .departing
+        guard lifecycle.isActive else { return }
+        lifecycle.leave()
         settle()
         leave()
     }
@@ -163,17 +163,10 @@ extension LiveActor {
     /// The epoch is over: the actor is what its last committed record says, which may be less than what is
     /// here, and belongs to whoever owns the partition next. Nothing more is recorded or told.
     func lose() {
-        phase = .lost
-        for request in takeParkedRequests() { request.reply(.failure(.notOwner)) }
-        for body in takeParkedMessages() { body() }
         closeRun()
         parts.each { $0.epochEnded() }
-        waiters = []
         commit.removeAll()
         for call in calls.all { call.lose() }
-        // Used on the shard only, like the actor.
-        nonisolated(unsafe) let work = heldWork
-        heldWork = []
-        if !work.isEmpty { shard.executor.post { for body in work { body() } } }
+        for work in exchange(&slot.queue.afterTurn, with: []) { shard.post(work) }
     }
 }

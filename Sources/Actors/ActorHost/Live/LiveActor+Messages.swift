@@ -85,13 +85,13 @@ extension LiveActor {
         _ message: ActorMessage, at node: WorkflowCore.Node, close: @escaping () -> Void,
         _ then: @escaping ((message: SentMessage, operation: TurnOperation)) -> Void
     ) {
-        do { try shard.checkRoom(for: [(message.target, message.byteCount)], in: log) } catch {
+        do { try log.outbox.checkRoom(for: [(message.target, message.byteCount)]) } catch {
             return wait(
                 for: .room(target: "\(message.target)"), at: node,
                 until: (now + Self.roomWait).rawValue,
                 CodeWait(due: { [self] in send(message, at: node, close: close, then) }, close: close))
         }
-        let (destination, number, operation) = shard.post(message, from: log)
+        let (destination, number, operation) = log.outbox.post(message)
         let sent = SentMessage(
             target: message.target.description, partition: destination.rawValue, number: number)
         then((sent, operation))

@@ -11,12 +11,11 @@ extension LiveActor {
     /// Lets them go on at the next owner. A message that came without an identity gets one, under which its
     /// completion is found there; so nobody's outcome is unknown.
     func moveWaiters() {
-        guard !waiters.isEmpty else { return }
+        guard !slot.queue.senders.isEmpty else { return }
         let open = run.history.uncompletedMessages
         var moved: [(request: ShardRequest, error: ActorError)] = []
         var operations: [TurnOperation] = []
-        let waiting = exchange(&waiters, with: [])
-        let staying = waiting.filter { waiter in
+        let staying = slot.queue.takeSenders().filter { waiter in
             guard waiter.request.request.identityInActor == nil else {
                 moved.append((waiter.request, .moved))
                 return false
@@ -40,7 +39,7 @@ extension LiveActor {
             moved.append((waiter.request, .moved(as: key)))
             return false
         }
-        waiters += staying
+        for sender in staying { slot.queue.add(sender) }
         record(operations) { for (request, error) in moved { request.reply(.failure(error)) } }
     }
 }

@@ -14,17 +14,17 @@ import WorkflowCore
 /// parked for as long as this code runs, without a record that says so.
 extension LiveActor {
     /// Whether none of its code runs in this life.
-    var isParked: Bool { refusal != nil }
+    var isParked: Bool { lifecycle.rejection != nil }
 
     /// What is told of its parking.
-    var parking: Parking? { run.record.parking ?? unstoredQuarantine ?? shard.unreadable[timerKey] }
+    var parking: Parking? { run.record.parking ?? unstoredQuarantine ?? log.actors.unreadable[id] }
 
     /// A quarantine that format version 1 cannot store. It lasts until the upgrade or the next restart.
     private var unstoredQuarantine: Parking? { shard.upgradeWaitlist.actors[timerKey]?.quarantine }
 
     /// Why this code cannot have the actor.
     var unreadable: ActorError? {
-        shard.unreadable[timerKey].map {
+        log.actors.unreadable[id].map {
             $0.reason == ActorError.stateUnreadable.message ? .stateUnreadable : .databaseUnreadable
         }
     }
@@ -34,7 +34,7 @@ extension LiveActor {
     /// Parks the actor: one record says why, and that no restart and no change of owner wakes it. Then it
     /// leaves memory, without its code being told.
     func park(_ cause: Parking.Cause, _ reason: String) {
-        guard phase != .lost, run.record.parking == nil else { return }
+        guard !lifecycle.isLost, run.record.parking == nil else { return }
         park(Parking(cause: cause, reason: reason, since: now.rawValue), []) {}
     }
 
@@ -48,19 +48,19 @@ extension LiveActor {
             run.park(parking)
         } else {
             shard.upgradeWaitlist.add(timerKey, address, until: .v2) { $0.quarantine = parking }
-            self.refusal = .parked(address, parking)
+            lifecycle.blockCode(.parked(address, parking))
         }
         record(operations, tell)
         shard.logger.error(
             "\(address) is parked and runs no code until it is released: \(parking.reason)")
         if parking.cause == .quarantined { shard.counters.quarantines += 1 }
-        (phase, comesBack) = (.departing, false)
+        lifecycle.leave(.unload)
         let refusal = ActorError.parked(address, parking)
         parkActions(refusal, mayTellCode: parking.cause == .byHand)
-        whenCommitted { [self] in failWaiters(refusal) }
+        whenCommitted { [self] in slot.queue.failSenders(refusal) }
         if parking.cause == .byHand { closeRun() } else { desertRun() }
         // Code that blocks never ends, so nobody waits for it.
-        whenCommitted { [self] in shard.depart(self) }
+        whenCommitted { [self] in log.actors.unload(self) }
     }
 
     /// Leaves the run's code where it stands, for ever: code that has harmed the node must not even hear that
@@ -72,7 +72,7 @@ extension LiveActor {
     }
 
     private func parkActions(_ refusal: ActorError, mayTellCode: Bool) {
-        for request in parts.actions.abandonAll(cancelling: mayTellCode) where !keep(request) {
+        for request in parts.actions.abandonAll(cancelling: mayTellCode) where !log.calls.suspend(request) {
             whenCommitted { request.reply(.failure(refusal)) }
         }
         parts.each { $0.stop(with: refusal, self) }
@@ -83,19 +83,7 @@ extension LiveActor {
     /// Answers a request that needs the actor's code. A call by another actor waits, instead, until the actor
     /// is released.
     func refuseParked(_ request: ShardRequest, _ refusal: ActorError) {
-        if !keep(request) { shard.answerRead(request, with: .failure(refusal)) }
-    }
-
-    /// Lets a call by another actor wait: it is stored with the partition, and performed when the actor has
-    /// been released.
-    /// - Returns: false if it is none, or if too many wait already.
-    private func keep(_ request: ShardRequest) -> Bool {
-        guard request.isKeptCall, log.parkedCalls[address, default: 0] < shard.settings.waitersMax else {
-            return false
-        }
-        log.parkedCalls[address, default: 0] += 1
-        request.abandon()
-        return true
+        if !log.calls.suspend(request) { shard.answerRead(request, with: .failure(refusal)) }
     }
 
     // MARK: Loading
@@ -105,7 +93,7 @@ extension LiveActor {
         if let parking = run.record.parking ?? unstoredQuarantine {
             return setParked(stored, .parked(address, parking))
         }
-        if isHeld, let refusal { return setParked(stored, refusal) }
+        if lifecycle.isCommandOnly, let refusal = lifecycle.rejection { return setParked(stored, refusal) }
         do {
             instance = try enter(.state) {
                 let made = kind.makeInstance(key: address.key, database: database)
@@ -115,25 +103,18 @@ extension LiveActor {
         } catch {
             let refusal = ActorError.stateUnreadable
             let reason = failureRecord(of: error).message
-            shard.tellUnreadable(
-                timerKey, "cannot decode the stored state of \(address): \(reason)",
-                Parking(cause: .byHand, reason: refusal.message, since: now.rawValue))
+            if log.actors.unreadable[id] == nil {
+                shard.logger.error("cannot decode the stored state of \(address): \(reason)")
+                log.actors.unreadable[id] = Parking(
+                    cause: .byHand, reason: refusal.message, since: now.rawValue)
+            }
             return setParked(stored, refusal)
         }
     }
 
     private func setParked(_ stored: StoredActor, _ refusal: ActorError) {
         instance = ParkedInstance(state: stored.state ?? [], refusal: refusal)
-        self.refusal = refusal
-    }
-}
-
-extension Shard {
-    /// Notes that this code cannot have an actor, and says so the first time.
-    fileprivate func tellUnreadable(_ key: TimerKey, _ words: String, _ parking: Parking) {
-        guard unreadable[key] == nil else { return }
-        logger.error("\(words)")
-        unreadable[key] = parking
+        lifecycle.blockCode(refusal)
     }
 }
 

@@ -15,9 +15,9 @@ extension LiveActor {
 
     /// The command is done, or there was nothing to do: the actor is what it was, and leaves memory.
     func leaveHeld() {
-        refusal = nil
-        phase = .departing
-        shard.depart(self)
+        lifecycle.unblockCode()
+        lifecycle.leave()
+        log.actors.unload(self)
     }
 
     func park(_ steering: Steering, _ request: ShardRequest) {
@@ -26,8 +26,8 @@ extension LiveActor {
         }
         let parking = Self.parking(by: steering, at: now)
         let (memory, tell) = note(steering, request, parking.reason)
-        guard isHeld else { return park(parking, memory, tell) }
-        isHeld = false
+        guard lifecycle.isCommandOnly else { return park(parking, memory, tell) }
+        lifecycle.outlastCommand()
         run.park(parking)
         record(memory, tell)
     }
@@ -46,9 +46,10 @@ extension LiveActor {
     /// Releases the actor if its migrations succeed now.
     private func retryMigration(_ steering: Steering, _ request: ShardRequest) throws {
         let isInterrupted = try pages.stagingMarker() != nil
-        if isHeld {
+        if lifecycle.isCommandOnly {
             // It stays in memory while the migration runs, like an actor whose migration has just failed.
-            (isHeld, refusal) = (false, .databaseUnreadable)
+            lifecycle.blockCode(.databaseUnreadable)
+            lifecycle.outlastCommand()
         }
         migrate(isInterrupted: isInterrupted, isRetry: true) { [self] failure in
             if let failure {
@@ -64,10 +65,11 @@ extension LiveActor {
     /// Ends the parking. The actor leaves memory without its code, and comes back with it.
     func leaveReleased(_ operations: [TurnOperation], _ tell: @escaping () -> Void) {
         run.unpark()
-        refusal = nil
-        shard.parkedRuns.remove(timerKey)
+        lifecycle.unblockCode()
+        log.actors.stalled.remove(id)
         record(operations, tell)
-        (phase, isReleased, isHeld) = (.departing, !isHeld, false)
-        whenCommitted { [self] in shard.depart(self) }
+        lifecycle.leave(lifecycle.isCommandOnly ? nil : .release)
+        lifecycle.outlastCommand()
+        whenCommitted { [self] in log.actors.unload(self) }
     }
 }

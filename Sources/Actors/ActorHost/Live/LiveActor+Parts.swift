@@ -11,7 +11,7 @@ import WorkflowCore
 extension LiveActor: TurnHost {
     var settings: HostSettings { shard.settings }
     var logger: Logger { shard.logger }
-    var isActive: Bool { phase == .awake && shard.live[address] === self && !shard.isStopping }
+    var isActive: Bool { lifecycle.isActive && !shard.isStopping }
     var storage: any ActorStorage { StoredItems(store: shard.store, actor: id, partition: partition) }
     var pendingByteCount: Int { commit.byteCount }
     var turns: TurnRunner { TurnRunner(parts, self) }
@@ -37,7 +37,7 @@ extension LiveActor: TurnHost {
     func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { shard.counters[keyPath: counter] += 1 }
 
     func checkRoom(for messages: [ActorMessage]) throws(ActorError) {
-        try shard.checkRoom(for: messages.map { ($0.target, $0.byteCount) }, in: log)
+        try log.outbox.checkRoom(for: messages.map { ($0.target, $0.byteCount) })
     }
 
     /// The run of a kind without a workflow completes at once with an empty history. Its queues stay open.
@@ -61,7 +61,7 @@ extension LiveActor: ActionHost {
 extension LiveActor: QueueHost {
     var hasRunEnded: Bool { run.record.status.hasEnded }
     var isQuarantined: Bool { run.record.parking?.cause == .quarantined }
-    var waiterCount: Int { waiters.count }
+    var waiterCount: Int { slot.queue.senders.count }
 
     func isRunWaiting(on queue: String) -> Bool { firstWait(on: queue) != nil }
 
@@ -90,7 +90,7 @@ extension LiveActor: QueueHost {
 extension LiveActor: ScheduleHost {
     var mayFireSchedules: Bool {
         // A run that crashed the process stalls without a wake time, and its actor only serves requests.
-        !isParked && !shard.isStopping && !shard.holdsSteps && !log.holdsSteps
+        !isParked && !shard.isStopping && !shard.stop.holdsSteps && !log.holdsSteps
             && !(run.record.status == .stalled && run.wake(after: commit.wake) == .never)
     }
 
@@ -106,7 +106,8 @@ extension LiveActor: ScheduleHost {
         ) { [self] result in shard.executor.perform { self.whenFree { done(result) } } }
         work.scheduledAt = scheduledAt
         work.begin(in: log)
-        return { [self] in whenFree { if self.phase == .awake { self.perform(work) } else { work.abandon() } }
+        return { [self] in
+            whenFree { if self.lifecycle.isActive { self.perform(work) } else { work.abandon() } }
         }
     }
 }
@@ -120,14 +121,14 @@ extension LiveActor: DatabaseHost {
         // Used on the shard only, like the actor.
         nonisolated(unsafe) let body = body
         shard.executor.postToNextRound { [self] in
-            guard phase != .lost, shard.live[address] === self, !shard.isStopping else { return }
+            guard lifecycle.isInMemory, !shard.isStopping else { return }
             guard shard.store.appliedPosition(of: partition) < position else { return body() }
             log.awaitingApply.append { self.whenApplied(position, body) }
-            whenCommitted { self.shard.appliedWanted.insert(self.partition) }
+            whenCommitted { self.log.requestApply() }
         }
     }
 
-    func retry(_ request: ShardRequest) { shard.revive([request], of: address) }
+    func retry(_ request: ShardRequest) { log.dispatcher.retry(request) }
 
     /// Wakes an actor that has just been loaded, once its migrations have succeeded or failed.
     func wakeWhenMigrated(isInterrupted: Bool) {
@@ -142,20 +143,20 @@ extension LiveActor: DatabaseHost {
     func migrate(isInterrupted: Bool, isRetry: Bool = false, done: @escaping (ActorError?) -> Void) {
         parts.database.migrate(isInterrupted: isInterrupted, isRetry: isRetry, self) { [self] error in
             guard let error else {
-                shard.unreadable[timerKey] = nil
+                log.actors.unreadable[id] = nil
                 return done(nil)
             }
             let known = error as? ActorError
             let reason = "the database migration failed: \(known?.message ?? "\(error)")"
             // A migration that was cancelled at the end of the epoch may succeed in the next one.
-            if phase != .lost, shard.unreadable[timerKey]?.reason != reason {
+            if !lifecycle.isLost, log.actors.unreadable[id]?.reason != reason {
                 logger.error("\(address): \(reason)")
-                shard.unreadable[timerKey] = Parking(cause: .byHand, reason: reason, since: now.rawValue)
+                log.actors.unreadable[id] = Parking(cause: .byHand, reason: reason, since: now.rawValue)
             }
             awaitUpgrade(after: error)
             let refusal = known.flatMap { $0.awaitedVersion == nil ? nil : $0 } ?? .databaseUnreadable
             instance = ParkedInstance(state: instance.encodedState, refusal: refusal)
-            self.refusal = refusal
+            lifecycle.blockCode(refusal)
             done(refusal)
         }
     }

@@ -27,7 +27,7 @@ extension LiveActor {
             return false
         }
         let last = run.record.steering.last
-        return last.map { $0.command == "pause" || $0.time < shard.startedAt.rawValue } ?? true
+        return last.map { $0.command == "pause" || $0.time < shard.time.startedAt.rawValue } ?? true
     }
 
     func pauseAtStart() {
@@ -54,7 +54,9 @@ extension LiveActor {
             return answer(request, "the run was not started by \(steering.by)")
         }
         // Another run cannot repeat its cancellation, so the call waits until the actor is released.
-        if request.isKeptCall, !isHeld, let parking = run.record.parking, !run.record.status.hasEnded {
+        if request.isKeptCall, !lifecycle.isCommandOnly, let parking = run.record.parking,
+            !run.record.status.hasEnded
+        {
             return refuseParked(request, .parked(address, parking))
         }
         let command: RunCore.Command =
@@ -77,7 +79,7 @@ extension LiveActor {
         run.cancelUndoing(steering.describe("cancelled"), at: now)
         let (memory, tell) = note(
             steering, request, "the run will be rolled back and then cancelled" + interrupted)
-        shard.parkedRuns.remove(timerKey)
+        log.actors.stalled.remove(id)
         goOn(operations + memory) {
             tell()
             tellSenders()

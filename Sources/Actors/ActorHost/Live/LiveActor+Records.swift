@@ -27,7 +27,7 @@ extension LiveActor {
     /// Records the run's pending operations now if they are large or would be rejected, so that they cannot
     /// fail an unrelated request whose record they would share.
     func recordPendingIfUnsafe() {
-        guard phase == .awake, !commit.isEmpty || run.isChanged else { return }
+        guard lifecycle.isActive, !commit.isEmpty || run.isChanged else { return }
         guard commit.byteCount <= ActorCommit.pendingBytesMax else { return record([]) {} }
         let admission = admission
         guard admission.version < .current else { return }
@@ -65,7 +65,8 @@ extension LiveActor {
             commit.isEmpty && operations.isEmpty
             ? 0 : database.changes(in: commit.operations) + database.changes(in: operations)
         let body = try commit.seal(
-            of: id, operations, entry, &run, wake: wake, version: shard.store.formatVersion, &shard.scratch)
+            of: id, operations, entry, &run, wake: wake, version: shard.store.formatVersion,
+            &shard.round.scratch)
         lastPosition = shard.append(body, to: log)
         if changes > 0 { database.recorded(changes, at: lastPosition) }
     }
@@ -82,17 +83,17 @@ extension LiveActor {
             return parts.deduplication.isEmpty
                 ? nil : .at(Tombstone.expiry(destroyedAt: run.record.since))
         }
-        if isHeld, isParked, !run.record.status.hasEnded {
+        if lifecycle.isCommandOnly, isParked, !run.record.status.hasEnded {
             // The command needed no user code, so the run keeps its wake time. A crash is counted by now.
             return commit.wake == .interrupted ? .atOnce : commit.wake
         }
         let isOver = (run.record.status.hasEnded || run.record.status == .paused) && parts.wakeTime == nil
-        guard isParked, !isHeld, run.record.parking == nil, !isOver else {
+        guard isParked, !lifecycle.isCommandOnly, run.record.parking == nil, !isOver else {
             let wake = run.wake(after: commit.wake, isLeaving: isLeaving) { queues in
                 // The next record takes what has just come, and this one may be the last that is kept.
                 mailbox.hasReady(in: queues) ? 0 : mailbox.nextVisible(in: queues)
             }
-            return isParked && !isHeld ? wake : withSchedules(wake)
+            return isParked && !lifecycle.isCommandOnly ? wake : withSchedules(wake)
         }
         // This code cannot read its state. Now that something has come for it, other code may be able to.
         let isKnown = run.record.status == .stalled || commit.wake.isNow
@@ -114,15 +115,15 @@ extension LiveActor {
     /// When this process is to wake the actor again that has left memory; nil: when something comes for it.
     var nextWake: UInt64? {
         // The delay keeps a record that is rejected in every activation from causing a busy loop.
-        if commit.isDiscarded, !isHeld { return (shard.reading.wall + .seconds(1)).rawValue }
-        if comesBack { return WakeTime.atOnce.stored }
+        if commit.isDiscarded, !lifecycle.isCommandOnly { return (shard.reading.wall + .seconds(1)).rawValue }
+        if lifecycle.departure?.reloads == true { return WakeTime.atOnce.stored }
         guard run.record.status != .destroyed else { return commit.wake.stored }
         guard !isParked else { return nil }
-        if run.record.status == .stalled, !schedules.isEmpty, shard.parkedRuns.contains(timerKey) {
+        if run.record.status == .stalled, !schedules.isEmpty, log.actors.stalled.contains(id) {
             return scheduleTimer?.rawValue
         }
         guard commit.wake == .nextStart else { return commit.wake.stored }
-        return shard.parkedRuns.contains(timerKey) ? nil : WakeTime.atOnce.stored
+        return log.actors.stalled.contains(id) ? nil : WakeTime.atOnce.stored
     }
 
     /// Calls `then` when everything that was appended to the partition so far is committed (R17), and never
@@ -136,10 +137,10 @@ extension LiveActor {
 extension LiveActor {
     /// Reverts what an unwritten record has done to the partition's outbox and inbox.
     func withdraw(_ operations: [TurnOperation] = []) {
-        log.mail.outbox.withdraw(at: log.position.next)
+        log.outbox.withdraw()
         if case .message(_, let place, _)? = shard.caller {
             for case .ofPartition(.put(.inbox, _, _)) in commit.operations + operations {
-                _ = log.mail.inbox.note(place.number - 1, from: place.source, place.flow)
+                log.inbox.withdraw(place)
             }
         }
         commit.removeAll()
@@ -149,10 +150,10 @@ extension LiveActor {
     ///
     /// A management command that caused the record gets the error. Otherwise the run caused it, and stalls.
     func discardActivation(because error: ActorError) {
-        guard !commit.isDiscarded, phase != .lost else { return }
+        guard !commit.isDiscarded, !lifecycle.isLost else { return }
         shard.logger.warning("a change to \(address) was not stored: \(error.message)")
         withdraw()
-        phase = .departing
+        lifecycle.leave()
         endActions(.moved)
         commit.isDiscarded = true
         var isCommand = false
@@ -170,11 +171,11 @@ extension LiveActor {
         closeRun()
         // The callers on the stack continue as if the record had been written. Their releases are dropped.
         shard.executor.post { [self] in
-            guard phase != .lost else { return }
-            (phase, refusal) = (.departing, nil)
+            guard !lifecycle.isLost else { return }
+            lifecycle.unblockCode()
             run.replaceRecord(by: stored)
             for call in calls.all { call.lose() }
-            shard.whenCommitted(log, .call { [self] in shard.depart(self) })
+            shard.whenCommitted(log, .call { [self] in log.actors.unload(self) })
         }
     }
 
@@ -190,7 +191,7 @@ extension LiveActor {
             .set(.run, stalled.record.encoded()), .wake(at: WakeTime.atOnce.stored),
         ]
         lastPosition = shard.append(ActorCommit.record(of: id, nil, operations), to: log)
-        shard.parkedRuns.insert(timerKey)
+        log.actors.stalled.insert(id)
         awaitUpgrade(after: error) { $0.resumesRun = true }
         return stalled.record
     }

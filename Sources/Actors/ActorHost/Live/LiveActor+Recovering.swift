@@ -9,7 +9,7 @@ import WorkflowCore
 /// Lets a run go on that has failed or stalled.
 extension LiveActor {
     func recover(_ steering: Steering, _ request: ShardRequest) throws {
-        let wasParked = run.record.parking != nil && !isHeld
+        let wasParked = run.record.parking != nil && !lifecycle.isCommandOnly
         if let parking = run.record.parking, wasParked, parking.cause == .byHand {
             throw ActorError("parked", "\(parking.reason); release it first", group: "actor")
         }
@@ -22,7 +22,7 @@ extension LiveActor {
         var operations = told.memory
         if let recovery { operations += apply(recovery) }
         if isParked { return leaveReleased(operations, told.tell) }
-        shard.parkedRuns.remove(timerKey)
+        log.actors.stalled.remove(id)
         goOn(operations, told.tell)
     }
 

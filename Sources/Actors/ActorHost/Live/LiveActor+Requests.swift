@@ -11,10 +11,12 @@ import WorkflowCore
 extension LiveActor {
     func perform(_ request: ShardRequest) {
         // Activating the actor has started a migration that spans several records.
-        if turn != nil { return park(request) }
+        if turn != nil { return slot.queue.block(request) }
         touch()
         if answerIfKnown(request) { return }
-        if let refusal, request.request.operation.traits.needsCode { return refuseParked(request, refusal) }
+        if let refusal = lifecycle.rejection, request.request.operation.traits.needsCode {
+            return refuseParked(request, refusal)
+        }
         switch request.request.operation {
         case .action(let name, let input): parts.actions.perform(name, input, request, self)
         case .send(let queue, let body, let options):
@@ -67,12 +69,12 @@ extension LiveActor {
             let (reply, turn) = try turns.perform(.action(action)) {
                 try parts.actions.call(action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
             }
-            let operations = [shard.note(place), shard.answer(message, at: place, .success(reply))]
-            if turn.isQuery { shard.record(operations, in: log) } else { record(turn, also: operations) {} }
+            let operations = [log.inbox.note(place), log.outbox.answer(message, at: place, .success(reply))]
+            if turn.isQuery { log.record(operations) } else { record(turn, also: operations) {} }
         } catch {
             let error = turns.publicError(error, of: "action \(action)")
             if error.awaitedVersion != nil { throw error }
-            shard.refuse(message, place, error)
+            place.log.inbox.reject(message, place, error)
         }
     }
 }

@@ -23,7 +23,9 @@ extension LiveActor {
     }
 
     private func refuseUnlessParked() throws(ActorError) {
-        guard run.record.parking != nil, !isHeld else { throw .notRestorable("\(address) is not parked") }
+        guard run.record.parking != nil, !lifecycle.isCommandOnly else {
+            throw .notRestorable("\(address) is not parked")
+        }
     }
 
     /// Answers with a piece of what the tables have, without the database, which has a request of its own.
@@ -62,7 +64,7 @@ extension LiveActor {
         let whole = Parking(
             cause: .byHand, reason: Steering.restored + source.prefix(100), since: now.rawValue)
         run.park(piece.isLast ? whole : parking)
-        refusal = .parked(address, parking)
+        lifecycle.blockCode(.parked(address, parking))
         if piece.isLast {
             let (memory, tell) = note(steering, request, "the actor was restored from \(source)")
             record(operations + memory, tell)
@@ -71,9 +73,9 @@ extension LiveActor {
             record(operations) { request.reply(.success(.output(outcome.document))) }
         }
         // Memory has what the actor was; the next request reads the tables.
-        shard.unreadable[timerKey] = nil
-        phase = .departing
-        whenCommitted { [self] in shard.depart(self) }
+        log.actors.unreadable[id] = nil
+        lifecycle.leave()
+        whenCommitted { [self] in log.actors.unload(self) }
     }
 
     /// Takes the row of an image, and deletes the items that the image replaces. Later messages stay if

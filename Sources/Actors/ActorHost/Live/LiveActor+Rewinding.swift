@@ -40,7 +40,7 @@ extension LiveActor {
     private func performRewind(to step: String) throws -> [TurnOperation] {
         let rewind = try rewind(to: step, in: run.history.entries)
         run.noteRewind()
-        shard.parkedRuns.remove(timerKey)
+        log.actors.stalled.remove(id)
         return apply(rewind.recovery)
             + rewind.returned.map { putBack($0, after: .zero, delivery: $0.delivery) }
     }
@@ -119,7 +119,7 @@ extension LiveActor {
             operations.append(.set(.input, input))
         }
         digestInput()
-        shard.parkedRuns.remove(timerKey)
+        log.actors.stalled.remove(id)
         return operations
     }
 

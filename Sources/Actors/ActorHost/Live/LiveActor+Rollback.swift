@@ -205,7 +205,7 @@ extension LiveActor {
             for task in tasks { await task.value }
             shard.executor.perform {
                 // Somebody may have ended or paused the run meanwhile, or have let it begin once more.
-                guard self.phase == .awake, number == self.code.replays, !self.isRunEnded else { return }
+                guard self.lifecycle.isActive, number == self.code.replays, !self.isRunEnded else { return }
                 self.code.isReplayAwaited = false
                 self.code.compensations = [:]
                 // Places of the history that was.

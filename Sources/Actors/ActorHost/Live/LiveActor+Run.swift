@@ -80,12 +80,12 @@ extension LiveActor {
             run.record.status == .cancelled ? reportCancellation() : failure.map { tellCode(of: .run, $0) }
         let ended = run.record
         record(told ?? RecordableTurn(), also: operations + cancelChildren()) { [self] in
-            shard.tellEnd(of: ended, address)
+            log.actors.runEnded(ended, at: address)
             tell()
             shard.counters.runsEnded += 1
             if ended.status == .failed { shard.counters.runsFailed += 1 }
             if ended.status == .cancelled { shard.counters.runsCancelled += 1 }
-            failWaiters(Self.runEndedError)
+            slot.queue.failSenders(Self.runEndedError)
         }
         if let failure {
             shard.logger.warning("the run of \(address) failed: \(failure.type): \(failure.message)")
@@ -139,7 +139,7 @@ extension LiveActor {
         interruptSteps()
         run.stall(reason, isQuarantined: isQuarantined, at: now)
         shard.logger.error("the run of \(address) is stalled: \(reason)")
-        shard.parkedRuns.insert(timerKey)
+        log.actors.stalled.insert(id)
         record([]) {}
         closeRun()
         touch()
@@ -214,13 +214,13 @@ extension LiveActor {
     }
 
     func waitBegan() {
-        shard.noteChange(of: address)
+        log.observers.noteChange(of: address)
         touch()
         code.waitingSince = lastActivity
         arm()
         // A run that was woken after a crash and only waits has survived: that is recorded, so that it
         // neither counts as crashed nor is woken again by the next restart.
-        if run.record.crashWakes > 0, run.isWaiting, phase == .awake { settle() }
+        if run.record.crashWakes > 0, run.isWaiting, lifecycle.isActive { settle() }
     }
 }
 

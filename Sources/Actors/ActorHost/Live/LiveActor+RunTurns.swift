@@ -84,7 +84,7 @@ extension LiveActor {
     /// wait for the commit by themselves (R17).
     func afterRecord(_ then: @escaping () -> Void) {
         // Branches go on in the order of their records, which decides a race (W42).
-        guard code.lead > 0, code.forks.isEmpty, phase == .awake else { return whenCommitted(then) }
+        guard code.lead > 0, code.forks.isEmpty, lifecycle.isActive else { return whenCommitted(then) }
         code.lead -= 1
         then()
     }

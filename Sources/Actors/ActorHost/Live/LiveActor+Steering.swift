@@ -10,7 +10,7 @@ import WorkflowCore
 extension LiveActor {
     func steer(_ steering: Steering, _ request: ShardRequest) {
         touch()
-        defer { if isHeld, phase == .awake { leaveHeld() } }
+        defer { if lifecycle.isCommandOnly, lifecycle.isActive { leaveHeld() } }
         if answerIfKnown(request) { return }
         do {
             try admission.require(.runs, for: "the \(steering.name) command")
@@ -75,11 +75,11 @@ extension LiveActor {
     /// An actor that was fetched for this command alone is none that is parked.
     /// - Parameter needsCode: the command lets the run's code go on.
     func takeHold(needsCode: Bool = false) throws {
-        if isHeld {
-            refusal = nil
+        if lifecycle.isCommandOnly {
+            lifecycle.unblockCode()
         } else if let parking = run.record.parking {
             throw ActorError.parked(address, parking)
-        } else if needsCode, let refusal {
+        } else if needsCode, let refusal = lifecycle.rejection {
             throw refusal
         }
     }
@@ -89,7 +89,7 @@ extension LiveActor {
         run.comeAgain()
         record(operations, tell)
         // One that was fetched for the command leaves memory, and comes back with its code.
-        guard !isHeld else { return }
+        guard !lifecycle.isCommandOnly else { return }
         replayRun()
         arm()
     }

@@ -80,14 +80,14 @@ extension LiveActor {
 
     /// The partition stays after all.
     func beginHeldSteps() {
-        guard phase == .awake, !shard.holdsSteps else { return }
+        guard lifecycle.isActive, !shard.stop.holdsSteps else { return }
         for (ticket, move) in run.release(at: now) {
             if let step = code.steps[ticket] { perform(move, of: step) }
         }
     }
 
     /// Whether steps wait because the partition is about to have another owner, or the process to stop.
-    private var holdsSteps: Bool { log.holdsSteps || shard.holdsSteps }
+    private var holdsSteps: Bool { log.holdsSteps || shard.stop.holdsSteps }
 
     private func perform(_ move: RunCore.StepMove, of step: StepExecution) {
         switch move {
@@ -174,7 +174,7 @@ extension LiveActor {
         guard step.givenUp < number else { return shard.cancel(task) }
         guard isRunning(step, number) else { return }
         step.task = task
-        shard.noteChange(of: address)
+        log.observers.noteChange(of: address)
         limit(step)
     }
 

@@ -19,7 +19,7 @@ extension LiveActor {
         continueCatchUp()
         let due = code.catchUp?.deadline ?? min(nextEvent ?? .max, scheduleTimer?.rawValue ?? .max)
         var deadline = min(due, run.nextTimeout ?? .max, parts.deadline)
-        for waiter in waiters { deadline = min(deadline, waiter.deadline ?? .max) }
+        deadline = min(deadline, slot.queue.nextTimeout)
         if !commit.isEmpty, run.isWaiting { deadline = min(deadline, code.waitingSince &+ Self.pendingMax) }
         next = min(next, deadline)
         guard armed.map({ next < $0 }) ?? true else { return }
@@ -32,8 +32,8 @@ extension LiveActor {
 
     func timerFired() {
         armed = nil
-        guard phase == .awake else { return departAnyway() }
-        guard turn == nil else { return heldWork.append { [self] in timerFired() } }
+        guard lifecycle.isActive else { return departAnyway() }
+        guard turn == nil else { return slot.queue.afterTurn.append { [self] in timerFired() } }
         // Without the rule, what is due within half a second counts as due.
         let time = shard.settings.rules.contains(.timersInTime) ? now : now + .milliseconds(500)
         expireWaiters(time.rawValue)
@@ -44,9 +44,9 @@ extension LiveActor {
         if shard.reading.wall.rawValue >= code.waitingSince &+ Self.pendingMax { recordProgress() }
         if let horizon = horizon(at: time) { handleDueEvents(through: horizon) }
         // The action may have ended it.
-        guard phase == .awake else { return }
+        guard lifecycle.isActive else { return }
         let isIdle = shard.reading.wall.rawValue >= lastActivity &+ idleMicros
-        if isIdle, isQuiet, isRunEnded || !shard.stubbornKinds.contains(address.kind.name) {
+        if isIdle, isQuiet, isRunEnded || !shard.live.stubbornKinds.contains(address.kind.name) {
             hibernate()
         } else {
             if isIdle { touch() }
@@ -63,13 +63,13 @@ extension LiveActor {
                 proceed(step)
             }
         }
-        guard phase == .awake, scheduleTimer ?? time <= time else { return }
+        guard lifecycle.isActive, scheduleTimer ?? time <= time else { return }
         // The schedule book needs the real time to decide which times were missed.
         fireSchedule(max(time, now))
     }
 
     /// Stores the progress of a waiting run, such as the start of a loop iteration, that has no record yet.
     func recordProgress() {
-        if phase == .awake, turn == nil, !commit.isEmpty, run.isWaiting { record([]) {} }
+        if lifecycle.isActive, turn == nil, !commit.isEmpty, run.isWaiting { record([]) {} }
     }
 }

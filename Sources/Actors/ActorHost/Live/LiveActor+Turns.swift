@@ -12,7 +12,7 @@ extension LiveActor {
     func record(_ turn: RecordableTurn, also extra: [TurnOperation] = [], _ then: @escaping () -> Void) {
         let extra = extra + sending(turn.posts)
         record(turn.destroys ? ending(extra) : turn.operations + extra) { [self] in
-            if !turn.broadcasts.isEmpty { shard.publish(turn.broadcasts, of: address) }
+            if !turn.broadcasts.isEmpty { log.subscriptions.publish(turn.broadcasts, of: address) }
             then()
         }
         if turn.destroys {
@@ -26,21 +26,20 @@ extension LiveActor {
 
     /// Adds messages to the partition's outbox, and returns their operations for the next record.
     func sending(_ posts: [OutgoingPost]) -> [TurnOperation] {
-        posts.map { shard.post(message($0), from: log).operation }
+        posts.map { log.outbox.post(message($0)).operation }
     }
 
     /// The record of the actor's end is on its way: whoever waits is told, and its key is free when the
     /// tables know.
     private func beDestroyed() {
-        phase = .departing
-        shard.parkedRuns.remove(timerKey)
-        shard.unreadable[timerKey] = nil
-        isReleased = isParked
+        lifecycle.leave(isParked ? .release : nil)
+        log.actors.stalled.remove(id)
+        log.actors.unreadable[id] = nil
         endActions(.destroyed(address))
         let ended = run.record
         whenCommitted { [self] in
-            failWaiters(.destroyed(address))
-            shard.tellEnd(of: ended, address)
+            slot.queue.failSenders(.destroyed(address))
+            log.actors.runEnded(ended, at: address)
         }
         leave()
     }

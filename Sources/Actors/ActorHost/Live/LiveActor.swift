@@ -16,14 +16,6 @@ import WorkflowCore
 /// Sound to share: constants aside, everything is touched only by the thread that has the seat of its shard.
 /// What the workflow's task calls (`RunDriver`) goes through `shard.executor`.
 final class LiveActor: @unchecked Sendable {
-    enum Phase {
-        case awake
-        /// On the way out of memory; requests are parked until it is gone.
-        case departing
-        /// Its epoch is over: what its code still does goes nowhere.
-        case lost
-    }
-
     /// A cycle while the actor is in memory; a shard lives as long as its process.
     let shard: Shard
     /// The kind's options, read once.
@@ -35,22 +27,18 @@ final class LiveActor: @unchecked Sendable {
     let kind: any ActorKindDefinition
     var instance: any ActorInstance
     let parts: ActorParts
-    /// What requests get that need its code, if none of that runs in this life.
-    var refusal: ActorError?
+    let slot: ActorSlot
     /// Read by the run's code, on any thread; a run that begins anew may get another one.
     private let givenInput: Mutex<[UInt8]?>
     var input: [UInt8]? { givenInput.withLock { $0 } }
     var id: ActorID
     var createdAt: UInt64
     var lastPosition = LogPosition.zero
-    var phase = Phase.awake
     /// The synchronous code of users that runs now. Whatever else would enter such code of this actor waits
     /// for its end, which may take a while: the shard's other actors go on meanwhile.
     var turn: TurnPlace?
     /// Who asked for that turn.
     var turnCaller: TurnCaller?
-    /// What waits for the end of the turn.
-    var heldWork = Deque<() -> Void>()
 
     // Each step touches the next three some twenty times. Debug builds check that accesses do not overlap.
 
@@ -81,25 +69,12 @@ final class LiveActor: @unchecked Sendable {
 
     /// Whether the run has left a history; nil: not known yet. See `refusesMessages`.
     var hasWorked: Bool?
-    /// It is out of memory, or will be when the tables have all of it.
-    var hasDeparted = false
     var isRunEnded: Bool { run.record.status.hasEnded || run.record.status.standsStill || isParked }
     /// Calls of the run and of actions that have not returned.
     var calls = OpenSet<OpenCall>()
 
-    var waiters: [ReplyWaiter] = []
-    var parked: [ShardRequest] = []
-    /// Messages that wait until the actor is gone.
-    private var parkedMessages: [() -> Void] = []
     var lastActivity: UInt64
     var armed: UInt64?
-    /// It was parked and is not any more, or is gone: calls that wait for it go on when it has left memory.
-    var isReleased = false
-    /// It leaves memory only to come back at once, from its last record.
-    var comesBack = false
-    /// It was loaded without its code for one management command. This is never part of `run.record`, so no
-    /// record can store it.
-    var isHeld = false
 
     /// An actor that is about to be created.
     init(
@@ -112,6 +87,7 @@ final class LiveActor: @unchecked Sendable {
         givenInput = Mutex(input)
         self.shard = shard
         self.log = log
+        slot = ActorSlot(address, .active(.enabled))
         // Until it is created.
         instance = ParkedInstance(state: [], refusal: .codeTrapped)
         parts = ActorParts(
@@ -144,8 +120,8 @@ final class LiveActor: @unchecked Sendable {
             ?? RunRecord(status: .pending, since: stored.createdAt, startedAt: stored.createdAt)
         commit = ActorCommit(after: stored, record)
         run = RunCore(record, wake: commit.wake)
-        isHeld = hold != nil && record.parking == nil
-        if isHeld, let hold { refusal = .parked(stored.address, hold) }
+        let rejection = record.parking == nil ? hold.map { ActorError.parked(stored.address, $0) } : nil
+        slot = ActorSlot(address, .active(rejection == nil ? .enabled : .commandOnly(rejection)))
         parts = ActorParts(
             StoredPages(shard.store, log.id), among: shard.openDatabases,
             isSimulated: shard.settings.steppedSeed != nil)
@@ -199,25 +175,13 @@ final class LiveActor: @unchecked Sendable {
 
     func touch() { lastActivity = shard.reading.wall.rawValue }
 
-    func park(_ request: ShardRequest) { parked.append(request) }
-
-    func forgetParked(_ token: RequestToken) {
-        for request in parked where request.token == token { request.abandon() }
-        parked.removeAll { $0.token == token }
+    var lifecycle: Lifecycle {
+        get { slot.lifecycle }
+        _modify { yield &slot.lifecycle }
     }
 
-    func takeParkedRequests() -> [ShardRequest] {
-        defer { parked = [] }
-        return parked
-    }
-
-    /// Calls `body` when the actor is out of memory, or has ended the turn that it is in.
+    /// Calls `body` when the actor has ended its current turn or, if it is leaving, has left memory.
     func whenGone(_ body: @escaping () -> Void) {
-        if phase == .awake { whenFree(body) } else { parkedMessages.append(body) }
-    }
-
-    func takeParkedMessages() -> [() -> Void] {
-        defer { parkedMessages = [] }
-        return parkedMessages
+        if lifecycle.isActive { whenFree(body) } else { slot.queue.afterUnload.append(body) }
     }
 }

@@ -12,7 +12,6 @@ final class ObservedActor {
         case resting(hasChanged: Bool)
     }
 
-    let epoch: Epoch
     /// 0: there is no actor.
     let life: UInt64
     var phase = Phase.calm
@@ -36,7 +35,7 @@ final class ObservedActor {
     /// The last record.
     var position = LogPosition.zero
 
-    init(epoch: Epoch, life: UInt64) { (self.epoch, self.life) = (epoch, life) }
+    init(life: UInt64) { self.life = life }
 
     /// Takes up the whole history.
     func learn(_ history: [HistoryEntry]) {
@@ -78,57 +77,5 @@ final class ObservedActor {
     func takeChanges() -> [HistoryEntry] {
         defer { (changed, hasForgotten) = ([:], false) }
         return Array(changed.values)
-    }
-}
-
-/// The observed actors of a shard.
-struct ObservedActors {
-    private var actors: [ActorAddress: ObservedActor] = [:]
-    /// Finds them by what their records say.
-    private var addresses: [Shard.TimerKey: ActorAddress] = [:]
-
-    /// The history of an actor that is not in memory, of which an observer reads one part after the other.
-    private var read: (id: Shard.TimerKey, epoch: Epoch, history: [HistoryEntry], ticket: UInt64)?
-    private var nextTicket: UInt64 = 0
-
-    var isEmpty: Bool { actors.isEmpty && read == nil }
-
-    subscript(address: ActorAddress) -> ObservedActor? { actors[address] }
-
-    /// Keeps a history for the next part.
-    /// - Returns: a ticket for `forget`.
-    mutating func keep(
-        _ history: [HistoryEntry], of id: ActorID, in partition: PartitionID, _ epoch: Epoch
-    ) -> UInt64 {
-        nextTicket += 1
-        read = (Shard.TimerKey(partition: partition, actor: id), epoch, history, nextTicket)
-        return nextTicket
-    }
-
-    func history(of id: ActorID, in partition: PartitionID, _ epoch: Epoch) -> [HistoryEntry]? {
-        guard let read, read.id == Shard.TimerKey(partition: partition, actor: id), read.epoch == epoch else {
-            return nil
-        }
-        return read.history
-    }
-
-    mutating func forget(_ ticket: UInt64) { if read?.ticket == ticket { read = nil } }
-
-    /// The actor has another record.
-    mutating func noteRecord(of id: ActorID, in partition: PartitionID) {
-        if read?.id == Shard.TimerKey(partition: partition, actor: id) { read = nil }
-    }
-
-    func address(of id: ActorID, in partition: PartitionID) -> ActorAddress? {
-        addresses[Shard.TimerKey(partition: partition, actor: id)]
-    }
-
-    mutating func set(_ actor: ObservedActor?, at address: ActorAddress, in partition: PartitionID) {
-        func key(_ actor: ObservedActor) -> Shard.TimerKey {
-            Shard.TimerKey(partition: partition, actor: ActorID(rawValue: actor.life))
-        }
-        if let old = actors[address] { addresses[key(old)] = nil }
-        actors[address] = actor
-        if let actor, actor.life > 0 { addresses[key(actor)] = address }
     }
 }

@@ -8,7 +8,7 @@ import WorkflowCore
 /// An actor of which something is told without waking it.
 enum DescribedActor {
     case live(LiveActor)
-    case stored(StoredActor, PartitionID)
+    case stored(StoredActor, OwnedPartition)
 
     func description(in shard: Shard) throws -> Payload {
         switch self {
@@ -16,8 +16,11 @@ enum DescribedActor {
             // A client that has seen the run waiting must find it at the same place after a crash.
             actor.recordProgress()
             return ActorDescription.of(actor)
-        case .stored(let actor, let partition):
-            return try shard.description(of: actor, in: partition)
+        case .stored(let actor, let log):
+            return try ActorDescription.of(
+                actor, messages: shard.store.items(of: actor.id, in: log.id, space: .message),
+                undelivered: shard.store.items(of: actor.id, in: log.id, space: .undelivered),
+                shard.store.schedules(of: actor.id, in: log.id), parking: log.actors.unreadable[actor.id])
         }
     }
 
@@ -25,8 +28,8 @@ enum DescribedActor {
     func firings(in shard: Shard) throws -> Payload {
         switch self {
         case .live(let actor): return ScheduleDescription.firings(actor.schedules, of: actor.address)
-        case .stored(let actor, let partition):
-            let book = try shard.store.schedules(of: actor.id, in: partition)
+        case .stored(let actor, let log):
+            let book = try shard.store.schedules(of: actor.id, in: log.id)
             return ScheduleDescription.firings(book, of: actor.address)
         }
     }
@@ -39,9 +42,9 @@ enum DescribedActor {
                 state: actor.instance.encodedState, run: actor.run.record.encoded(), input: actor.input,
                 wakeAt: nil)
             return SavedRun(stored, actor.run.history.entries, shard.store.identity.cluster)
-        case .stored(let actor, let partition):
+        case .stored(let actor, let log):
             let life = try actor.runRecord()?.life ?? RunLife()
-            let entries = try shard.store.history(of: actor.id, in: partition, life)
+            let entries = try shard.store.history(of: actor.id, in: log.id, life)
             return SavedRun(actor, entries, shard.store.identity.cluster)
         }
     }
@@ -63,10 +66,10 @@ enum DescribedActor {
             return ActorDescription.history(
                 of: actor.address, actor.id, life, entries ?? [], actor.run.record.steering,
                 in: shard.store.identity)
-        case .stored(let actor, let partition):
+        case .stored(let actor, let log):
             let run = try actor.runRecord()
             let life = run?.life ?? RunLife()
-            let entries = try shard.store.history(of: actor.id, in: partition, life, isPrevious: isPrevious)
+            let entries = try shard.store.history(of: actor.id, in: log.id, life, isPrevious: isPrevious)
             return ActorDescription.history(
                 of: actor.address, actor.id, isPrevious ? life.ofPrevious : life, entries,
                 run?.steering ?? [],

@@ -47,7 +47,7 @@ final class ScheduleReview: @unchecked Sendable {
         let current = ZoneDatabase.system.generation
         guard let shard, current != generation else { return }
         generation = current
-        for partition in shard.partitions.keys.sorted() { add(partition) }
+        for partition in shard.partitions.served { add(partition) }
     }
 
     /// Queues a partition for review. Call this on the shard.
@@ -70,7 +70,7 @@ final class ScheduleReview: @unchecked Sendable {
         guard let log = shard.partitions[partition], log.isServing else { return }
         // If the state store cannot be read, each actor still corrects its schedules when it wakes.
         let stored = (try? shard.store.wakeTimes(in: partition))?.map(\.id) ?? []
-        let ids = stored.filter { log.actors[$0] == nil } + log.actors.keys.sorted()
+        let ids = stored.filter { log.actors[$0] == nil } + log.actors.sorted.map(\.id)
         // Reversed, because the earliest timers are the most urgent and are taken from the end.
         actors = ids.reversed().map { Shard.TimerKey(partition: partition, actor: $0) }
     }
@@ -80,15 +80,14 @@ final class ScheduleReview: @unchecked Sendable {
         if let actor = log.actors[key.actor] {
             guard !actor.schedules.isEmpty else { return }
             return actor.whenGone { [self] in
-                guard actor.phase == .awake else { return review(key, shard) }
+                guard actor.lifecycle.isActive else { return review(key, shard) }
                 if !actor.isParked { actor.parts.schedules.followZoneRules(actor) }
             }
         }
         guard var book = try? shard.store.schedules(of: key.actor, in: key.partition),
-            !book.followZoneRules(at: shard.now(in: key.partition)).isEmpty
+            !book.followZoneRules(at: log.now(shard.reading)).isEmpty
         else { return }
         shard.timers.schedule(key, at: 0)
-        // A manual clock gives the thread no deadline.
-        if !shard.clock.isReal { shard.executor.nudge() }
+        shard.checkTimersSoon()
     }
 }

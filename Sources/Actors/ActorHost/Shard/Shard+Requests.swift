@@ -2,68 +2,31 @@ import Apus
 import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
-import DequeModule
 import Logging
 import PartitionStore
 import WorkflowCore
 
+/// Routes requests to their actors, and answers those that need no actor in memory.
 extension Shard {
-    /// Performs a request; answers it exactly once.
-    /// - Parameters:
-    ///   - isArrival: it has waited for the partition.
-    ///   - isRevived: it has waited for its actor.
-    func handle(_ request: ShardRequest, isArrival: Bool = false, isRevived: Bool = false) {
-        if !isArrival, !isRevived { counters.requests += 1 }
+    /// Performs a request, and answers it exactly once.
+    /// - Parameter hasWaited: the request comes from the wait queue of its address.
+    func handle(_ request: ShardRequest, hasWaited: Bool = false) {
+        if !hasWaited { counters.requests += 1 }
         let address = request.request.target
         if let deadline = request.deadline, deadline <= reading.monotonic {
             return request.reply(.failure(.deadlineExceeded))
         }
         if isStopping { return request.reply(.failure(.stopping)) }
         guard let log = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
-        // A revived request was admitted before. Sent back, it would go between the two queues for ever.
-        guard log.isServing, isArrival || isRevived || !log.isAdmitting else {
-            return wait(.request(request), for: log)
-        }
         request.begin(in: log)
-        if !isRevived, reviving[address] != nil { return reviving[address, default: []].append(request) }
-        if let actor = live[address], mustWait(request, for: actor) { return actor.park(request) }
+        if !hasWaited, log.dispatcher.delays(.request(request), at: address) { return }
+        if let actor = log.actors[address], mustWait(request, for: actor) {
+            return actor.slot.queue.block(request)
+        }
         caller = .request(request)
         defer { caller = nil }
-        do {
-            switch request.request.operation {
-            case .describe: try describe(request) { try $0.description(in: self) }
-            case .history: try describe(request) { try $0.history(in: self) }
-            case .previousHistory: try describe(request) { try $0.history(in: self, isPrevious: true) }
-            case .awaitRun: try awaitRun(request)
-            case .firings: try describe(request) { try $0.firings(in: self) }
-            case .savedRun: try describe(request) { Payload(try $0.savedRun(in: self).line()) }
-            case .getOrCreate(let input): try getOrCreate(request, input: input, mustBeNew: false)
-            case .create(let input): try getOrCreate(request, input: input, mustBeNew: true)
-            case .destroy, .database:
-                switch try find(address, in: request.partition) {
-                case .actor(let actor): hand(request, to: actor)
-                case .none(let tombstone):
-                    guard let known = tombstone?.answer(to: request.request) else {
-                        throw ActorError.notFound(address)
-                    }
-                    request.reply(known)
-                }
-            case .steer(let steering): try steer(request, steering)
-            case .action(let name, _):
-                let kind = try kind(address)
-                guard kind.actions.contains(name) else {
-                    throw ActorError.actionNotFound(name, kind: address.kind, known: kind.actions)
-                }
-                try performCreating(request)
-            case .send(let queue, _, _), .request(let queue, _, _, _):
-                let kind = try kind(address)
-                guard kind.queues[queue] != nil else {
-                    throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
-                }
-                try performCreating(request)
-            }
-        } catch let error as ActorError {
-            // "Not found" was read from committed tables.
+        do { try route(request, in: log) } catch let error as ActorError {
+            // "Not found" was read from committed data.
             answerRead(request, with: .failure(error), at: .zero)
         } catch {
             logger.error("a request to \(address) failed: \(error)")
@@ -71,43 +34,72 @@ extension Shard {
         }
     }
 
-    /// Whether the actor cannot deal with a request now.
+    /// Drops a waiting request whose caller is gone.
+    func abandon(_ token: RequestToken, in partition: PartitionID) {
+        guard let log = partitions[partition], let request = log.open.all.first(where: { $0.token == token })
+        else { return }
+        log.actors.slot(at: request.request.target)?.queue.cancel(request)
+        log.actors.dropSlotIfUnused(at: request.request.target)
+    }
+
     private func mustWait(_ request: ShardRequest, for actor: LiveActor) -> Bool {
-        if actor.phase == .departing { return true }
+        actor.lifecycle.isLeaving
+            || actor.turn != nil && request.request.operation.traits.activation != .never
+    }
+
+    private func route(_ request: ShardRequest, in log: OwnedPartition) throws {
+        let address = request.request.target
         switch request.request.operation {
-        // They are answered while its code runs.
-        case .describe, .history, .previousHistory, .savedRun, .firings: return false
-        default: return actor.turn != nil
+        case .describe: try describe(request, log) { try $0.description(in: self) }
+        case .history: try describe(request, log) { try $0.history(in: self) }
+        case .previousHistory: try describe(request, log) { try $0.history(in: self, isPrevious: true) }
+        case .firings: try describe(request, log) { try $0.firings(in: self) }
+        case .savedRun: try describe(request, log) { Payload(try $0.savedRun(in: self).line()) }
+        case .awaitRun: try awaitRun(request, log)
+        case .getOrCreate(let input): try getOrCreate(request, log, input: input, mustBeNew: false)
+        case .create(let input): try getOrCreate(request, log, input: input, mustBeNew: true)
+        case .destroy, .database: try perform(request, log, creates: false)
+        case .steer(let steering): try steer(request, log, steering)
+        case .action(let name, _):
+            let kind = try kind(address)
+            guard kind.actions.contains(name) else {
+                throw ActorError.actionNotFound(name, kind: address.kind, known: kind.actions)
+            }
+            try perform(request, log, creates: true)
+        case .send(let queue, _, _), .request(let queue, _, _, _):
+            let kind = try kind(address)
+            guard kind.queues[queue] != nil else {
+                throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
+            }
+            try perform(request, log, creates: true)
         }
     }
 
-    private func performCreating(_ request: ShardRequest) throws {
-        guard store.backlogBytes <= settings.backlogBytesMax else { throw ActorError.overloaded }
+    private func perform(_ request: ShardRequest, _ log: OwnedPartition, creates: Bool) throws {
+        if creates, store.backlogBytes > settings.backlogBytesMax { throw ActorError.overloaded }
         let address = request.request.target
-        switch try find(address, in: request.partition) {
-        case .actor(let actor): hand(request, to: actor)
+        let actor: LiveActor
+        switch try log.actors.find(address) {
+        case .actor(let found): actor = found
         case .none(let tombstone):
             if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
-            let made = try create(
-                address, in: request.partition, input: nil, for: request.request.operation,
-                replacing: tombstone)
-            hand(request, to: made)
+            guard creates else { throw ActorError.notFound(address) }
+            actor = try log.actors.create(
+                address, input: nil, for: request.request.operation, replacing: tombstone)
         }
+        // Its wake hook may have ended it.
+        if actor.lifecycle.isLeaving { actor.slot.queue.block(request) } else { actor.perform(request) }
     }
 
-    private func hand(_ request: ShardRequest, to actor: LiveActor) {
-        // Waking may have ended it.
-        if actor.phase == .departing { actor.park(request) } else { actor.perform(request) }
-    }
-
-    private func getOrCreate(_ request: ShardRequest, input: Payload?, mustBeNew: Bool) throws {
+    private func getOrCreate(
+        _ request: ShardRequest, _ log: OwnedPartition, input: Payload?, mustBeNew: Bool
+    ) throws {
         let address = request.request.target
         _ = try kind(address)
         guard store.backlogBytes <= settings.backlogBytesMax else { throw ActorError.overloaded }
-        let tombstone: Tombstone?
-        switch try find(address, in: request.partition) {
+        switch try log.actors.find(address) {
         case .actor(let found):
-            if found.phase == .departing { return found.park(request) }
+            if found.lifecycle.isLeaving { return found.slot.queue.block(request) }
             if try found.checkKey(of: request.request) == .reused {
                 return answerRead(request, with: .failure(.idempotencyKeyReused))
             }
@@ -119,48 +111,62 @@ extension Shard {
                 mustBeNew && !isMaker
                 ? .failure(ActorError("duplicate_key", "actor \(address) already exists", group: "actor"))
                 : .success(.created(isMaker, ActorDescription.of(found)))
-            return answerRead(request, with: reply)
-        case .none(let left): tombstone = left
+            answerRead(request, with: reply)
+        case .none(let tombstone):
+            if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
+            let made = try log.actors.create(
+                address, input: input?.bytes, by: request.request, for: request.request.operation,
+                replacing: tombstone)
+            let reply = ActorReply.created(true, ActorDescription.of(made))
+            whenCommitted(log, .call { request.reply(.success(reply)) })
         }
-        if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
-        let made = try create(
-            address, in: request.partition, input: input?.bytes, by: request.request,
-            for: request.request.operation, replacing: tombstone)
-        let reply = ActorReply.created(true, ActorDescription.of(made))
-        whenCommitted(request.partition) { request.reply(.success(reply)) }
     }
 
-    /// What is known of an actor, without waking it.
-    private func describe(_ request: ShardRequest, _ tell: (DescribedActor) throws -> Payload) throws {
-        let address = request.request.target
+    // MARK: Reads
+
+    /// Finds an actor without loading it.
+    private func lookUp(_ address: ActorAddress, in log: OwnedPartition) throws -> DescribedActor {
         _ = try kind(address)
-        if let actor = live[address] {
-            // Taken now and told later: what comes in between may be undone by a crash (A12).
-            return answerRead(request, with: .success(.document(try tell(.live(actor)))))
-        }
-        guard let stored = try store.actor(at: address, in: request.partition), !stored.isTombstone else {
+        if let actor = log.actors[address] { return .live(actor) }
+        guard let stored = try store.actor(at: address, in: log.id), !stored.isTombstone else {
             throw ActorError.notFound(address)
         }
-        answerRead(
-            request, with: .success(.document(try tell(.stored(stored, request.partition)))), at: .zero)
+        return .stored(stored, log)
     }
 
-    /// What is told of an actor that is not in memory.
-    func description(of stored: StoredActor, in partition: PartitionID) throws -> Payload {
-        try ActorDescription.of(
-            stored, messages: store.items(of: stored.id, in: partition, space: .message),
-            undelivered: store.items(of: stored.id, in: partition, space: .undelivered),
-            store.schedules(of: stored.id, in: partition),
-            parking: unreadable[TimerKey(partition: partition, actor: stored.id)])
+    private func describe(
+        _ request: ShardRequest, _ log: OwnedPartition, _ read: (DescribedActor) throws -> Payload
+    ) throws {
+        let actor = try lookUp(request.request.target, in: log)
+        // Read now and sent after the commit, because a crash may undo later changes (A12).
+        let position: LogPosition? = if case .stored = actor { .zero } else { nil }
+        answerRead(request, with: .success(.document(try read(actor))), at: position)
     }
 
-    /// Answers with what was only read, once everything that was read is committed, and it is certain that
-    /// nobody else had the partition when it was read.
-    /// - Parameter position: the last record that was read; nil: the last of the log.
+    /// Waits for the end of a run, whose actor need not stay in memory.
+    private func awaitRun(_ request: ShardRequest, _ log: OwnedPartition) throws {
+        let address = request.request.target
+        let run =
+            switch try lookUp(address, in: log) {
+            case .live(let actor): Optional(actor.run.record)
+            case .stored(let stored, _): try stored.runRecord()
+            }
+        if let run, run.status.hasEnded { return answerRead(request, with: run.outcome(of: address)) }
+        log.actors.slot(at: address)?.queue.expire(at: reading.monotonic)
+        let queue = log.actors.makeSlot(at: address).queue
+        // A call from a run was accepted earlier, and cannot be rejected now.
+        guard request.isKeptCall || queue.runWaiters.count < settings.waitersMax else {
+            throw ActorError.overloaded
+        }
+        queue.awaitRun(request)
+    }
+
+    /// Sends the result of a read once the data is committed and this node is confirmed as its owner.
+    /// - Parameter position: the last record that was read; nil for the end of the log.
     func answerRead(
         _ request: ShardRequest, with result: Result<ActorReply, ActorError>, at position: LogPosition? = nil
     ) {
-        // Without a log it has its answer already.
+        // A request without a log already has its response.
         guard let log = request.log else { return }
         let position = position ?? log.position
         store.confirmRead(log.id) { [self] isConfirmed in
@@ -177,50 +183,19 @@ extension Shard {
         guard let log = request.log, log.committed < position else { return request.reply(result) }
         log.hold(.call { request.reply(result) }, at: position)
     }
+}
 
-    // MARK: Stopping
-
-    /// Lets no step begin any more, and those that run end, while turns go on.
-    /// - Parameter done: called once, when nothing runs, or by `giveUpSteps`.
-    func endSteps(_ done: @escaping @Sendable () -> Void) {
-        holdsSteps = true
-        lastWorkers = (live.values.filter(\.isWorking), done)
-    }
-
-    /// Looks whether something has come to its end. Called at the end of each round.
-    func goOnEndingSteps() {
-        lastWorkers?.actors.removeAll { !$0.isWorking }
-        guard lastWorkers?.actors.isEmpty == true else { return }
-        // Asynchronous actions may have begun meanwhile.
-        lastWorkers?.actors = live.values.filter(\.isWorking)
-        if lastWorkers?.actors.isEmpty == true { giveUpSteps() }
-    }
-
-    /// What still runs is not waited for any longer.
-    func giveUpSteps() {
-        lastWorkers?.whenDone()
-        lastWorkers = nil
-    }
-
-    /// Stops taking work and settles every actor, so that nothing counts as a crash.
-    func beginStop() {
-        isStopping = true
-        for actor in live.values.sorted(by: { $0.address < $1.address }) where actor.phase == .awake {
-            actor.settle()
-            // A turn that still holds its thread counts if it ends in time.
-            actor.whenFree { actor.closeRun() }
-            actor.endActions(.stopping)
-            actor.failWaiters(.stopping)
+extension RunRecord {
+    /// The response to a request that waits for this run, which has ended.
+    func outcome(of address: ActorAddress) -> Result<ActorReply, ActorError> {
+        if status == .completed { return .success(.output(output.map { Payload($0) } ?? .null)) }
+        if status == .destroyed { return .failure(.destroyed(address)) }
+        guard let failure, status == .failed else {
+            return .failure(ActorError("run_cancelled", "the run was cancelled", group: "actor"))
         }
-        for log in partitions.values {
-            let arrivals = log.arrivals
-            log.arrivals = []
-            log.isAdmitting = false
-            for arrival in arrivals { refuse(arrival, .stopping) }
-        }
-        for actor in departing.values.joined() {
-            for request in actor.takeParkedRequests() { request.reply(.failure(.stopping)) }
-            for body in actor.takeParkedMessages() { body() }
-        }
+        return .failure(
+            ActorError(
+                "run_failed", "\(failure.type): \(failure.message)", group: "actor",
+                metadata: ["type": failure.type]))
     }
 }

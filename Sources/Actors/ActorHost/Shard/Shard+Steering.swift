@@ -7,11 +7,10 @@ import WorkflowCore
 /// What people do to an actor from outside. It takes the way of a request, so that it is performed where the
 /// actor lives, once, and is there after a change of owner.
 extension Shard {
-    func steer(_ request: ShardRequest, _ steering: Steering) throws {
+    func steer(_ request: ShardRequest, _ log: OwnedPartition, _ steering: Steering) throws {
         let address = request.request.target
         // In memory, or about to leave it, which `handle` waits for.
-        if let actor = live[address] { return steer(actor, steering, request) }
-        guard let log = partitions[request.partition] else { throw ActorError.notOwner }
+        if let actor = log.actors[address] { return steer(actor, steering, request) }
         let kind = try kind(address)
         let found = try store.actor(at: address, in: request.partition)
         guard let stored = found, !stored.isTombstone else {
@@ -22,24 +21,24 @@ extension Shard {
             else { throw ActorError.notFound(address) }
             let actor = LiveActor(creating: address, kind: kind, input: nil, shard: self, in: log)
             try actor.createEmpty(replacing: tombstone, for: source)
-            add(created: actor, replacing: tombstone)
+            log.actors.add(created: actor, replacing: tombstone)
             return actor.steer(steering, request)
         }
         if try needsCode(steering.command, stored, kind) {
-            return steer(try activate(stored, in: log), steering, request)
+            return steer(try log.actors.activate(stored), steering, request)
         }
         // It is steered without its code, and woken afterwards if it is to run.
-        let hold = LiveActor.parking(by: steering, at: now(in: log.id))
-        try activate(stored, in: log, holding: hold).steer(steering, request)
+        let hold = LiveActor.parking(by: steering, at: log.now(reading))
+        try log.actors.activate(stored, holding: hold).steer(steering, request)
     }
 
     private func steer(_ actor: LiveActor, _ steering: Steering, _ request: ShardRequest) {
         // Waking may have ended the actor.
-        guard actor.phase != .departing else { return actor.park(request) }
+        guard !actor.lifecycle.isLeaving else { return actor.slot.queue.block(request) }
         guard steering.command.abandonsSteps, actor.hasUnrecordedSteps else {
             return actor.steer(steering, request)
         }
-        actor.park(request)
+        actor.slot.queue.block(request)
         actor.code.catchUp?.hasWaitingCommands = true
         actor.arm()
     }

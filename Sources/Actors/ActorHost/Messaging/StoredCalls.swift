@@ -7,29 +7,52 @@ import MailboxCore
 import PartitionStore
 import WorkflowCore
 
-/// Calls of asynchronous actions by other actors (W60, A11). Such an action takes its time, so the call is
-/// kept with the partition until it is answered; what follows in its stream does not wait. Another owner
-/// begins it again as if a client repeated it: turns that have committed are not done a second time (A13).
-extension Shard {
+/// Calls from other actors that cannot finish in one turn: calls of asynchronous actions, of runs, and of
+/// parked actors (W60, A11).
+///
+/// A call is stored with the partition until it has a response, so it does not block its stream. A new owner
+/// repeats it as a client would, and committed turns do not run again (A13).
+final class StoredCalls {
+    private unowned let log: OwnedPartition
+    private let shard: Shard
+    /// The number of calls that wait for the release of each parked actor.
+    private var suspended: [ActorAddress: Int] = [:]
+
+    init(_ log: OwnedPartition) { (self.log, shard) = (log, log.shard) }
+
     func begin(_ message: ActorMessage, _ place: MessagePlace) {
-        let kept = TurnOperation.put(.call, id: place.id, message.encoded())
-        record([note(place), .ofPartition(kept)], in: place.log)
+        log.record([log.inbox.note(place), .ofPartition(.put(.call, id: place.id, message.encoded()))])
         perform(message, place)
     }
 
-    /// Begins again what an earlier owner, or an earlier life of the called actor, has not ended.
-    func resumeCalls(of log: OwnedPartition, where isWanted: (ActorMessage) -> Bool = { _ in true }) {
+    /// Leaves a call to a parked actor unanswered until `resume`.
+    /// - Returns: false if the request is not a stored call, or if too many calls wait.
+    func suspend(_ request: ShardRequest) -> Bool {
+        let address = request.request.target
+        guard request.isKeptCall, suspended[address, default: 0] < shard.settings.waitersMax else {
+            return false
+        }
+        suspended[address, default: 0] += 1
+        request.abandon()
+        return true
+    }
+
+    func hasSuspended(to address: ActorAddress) -> Bool { suspended[address] != nil }
+
+    /// Repeats the unfinished calls to one actor, or to all actors.
+    func resume(to address: ActorAddress? = nil) {
+        if let address { suspended[address] = nil } else { suspended = [:] }
         do {
-            for item in try store.items(of: .partition, in: log.id, space: .call) {
+            for item in try shard.store.items(of: .partition, in: log.id, space: .call) {
                 let message = try ActorMessage.decode(item.body)
-                guard isWanted(message) else { continue }
-                // Used on the shard only, like everything of a log.
-                nonisolated(unsafe) let place = try MessagePlace(id: item.id, in: log)
-                // Each by itself, as the called code may trap.
-                executor.post { [self] in perform(message, place) }
+                guard address ?? message.target == message.target else { continue }
+                let place = try MessagePlace(id: item.id, in: log)
+                // One job for each call, because the called code may trap.
+                shard.post { place.log.calls.perform(message, place) }
             }
         } catch {
-            logger.error("cannot read the pending action calls of partition \(log.id.rawValue): \(error)")
+            shard.logger.error(
+                "cannot read the pending action calls of partition \(log.id.rawValue): \(error)")
         }
     }
 
@@ -38,7 +61,7 @@ extension Shard {
         let child = action == ChildCall.action ? try? ChildCall.decode(input) : nil
         var operation = ActorRequest.Operation(calling: action, input: Payload(input))
         if let child {
-            guard let chosen = self.operation(for: child, message, in: place.log) else {
+            guard let chosen = self.operation(for: child, message) else {
                 return end(message, place, .success(Self.childStarted))
             }
             operation = chosen
@@ -46,32 +69,27 @@ extension Shard {
         let request = ActorRequest(
             target: message.target, operation: operation,
             identity: .key("\0call \(place.source.rawValue) \(place.number)"))
-        // Who waits for a run may have said for how long.
+        // The input of a wait for a run is its optional timeout.
         let isWait = action == ActorRequest.Operation.awaitRunAction
         let limit = isWait ? UInt64(String(decoding: input, as: UTF8.self)) : nil
-        // Used on the shard's thread only, like everything of a log.
-        nonisolated(unsafe) let place = place
         // No client has this token, so nobody abandons it.
         let work = ShardRequest(
-            token: RequestToken(rawValue: 0), request: request, partition: place.log.id,
-            deadline: limit.map { ShardRequest.deadline(in: $0, from: reading.monotonic) },
+            token: RequestToken(rawValue: 0), request: request, partition: log.id,
+            deadline: limit.map { ShardRequest.deadline(in: $0, from: shard.reading.monotonic) },
             isKeptCall: true
-        ) { [self] result in
+        ) { result in
             let isSteered = child != nil && request.operation.isSteering
-            executor.perform {
-                self.end(message, place, isSteered ? result.map { _ in Self.childStarted } : result)
-            }
+            let result = isSteered ? result.map { _ in Self.childStarted } : result
+            place.log.shard.executor.perform { place.log.calls.end(message, place, result) }
         }
         work.parent = child?.parent
-        handle(work)
+        shard.handle(work)
     }
 
     private static let childStarted = ActorReply.output(Payload("true"))
 
     /// The operation that a parent's call stands for; nil if this call has started the child already.
-    private func operation(
-        for call: ChildCall, _ message: ActorMessage, in log: OwnedPartition
-    ) -> ActorRequest.Operation? {
+    private func operation(for call: ChildCall, _ message: ActorMessage) -> ActorRequest.Operation? {
         let sender = message.sender.description
         guard case .start(let bytes) = call.request else {
             return .steer(Steering(.cancel(undoing: true), by: sender))
@@ -79,8 +97,8 @@ extension Shard {
         let input = Payload(bytes) == .null ? nil : Payload(bytes)
         // If the actor cannot be read, `getOrCreate` reports that.
         let run =
-            live[message.target]?.run.record
-            ?? (try? store.actor(at: message.target, in: log.id)?.runRecord())
+            log.actors[message.target]?.run.record
+            ?? (try? shard.store.actor(at: message.target, in: log.id)?.runRecord())
         guard let parent = run?.parent else { return .getOrCreate(input: input) }
         if parent == call.parent { return nil }
         return call.parent.repeats(parent)
@@ -90,18 +108,18 @@ extension Shard {
     private func end(
         _ message: ActorMessage, _ place: MessagePlace, _ result: Result<ActorReply, ActorError>
     ) {
-        // Whoever serves the partition next begins it again, also if this one does.
-        guard place.log.isServing, !isStopping else { return }
+        // The call is repeated when the partition is served again, here or on another node.
+        guard log.isServing, !shard.isStopping else { return }
         if case .failure(let error) = result, let version = error.awaitedVersion {
-            return upgradeWaitlist.add(until: version) { [self] in
-                if place.log.isServing { perform(message, place) }
+            return shard.upgradeWaitlist.add(until: version) {
+                if place.log.isServing { place.log.calls.perform(message, place) }
             }
         }
         if case .call(let action, let input) = message.content, case .failure(let error) = result,
             case .steer(let steering) = ActorRequest.Operation(calling: action, input: Payload(input))
         {
-            // Where a parent has ended, nobody else hears of it.
-            logger.warning(
+            // If the parent has ended, only the log reports this error.
+            shard.logger.warning(
                 """
                 \(steering.name) of \(message.target), requested by \(message.sender), was rejected: \
                 \(error.message)
@@ -114,11 +132,9 @@ extension Shard {
         if case .success(.output(let output)) = result, output.bytes.count > ActorMessage.payloadBytesMax {
             result = .failure(.tooLarge("the action's output", limit: ActorMessage.payloadBytesMax))
         }
-        record(
-            [
-                .ofPartition(.delete(.call, id: place.id)),
-                answer(message, at: place, result),
-            ], in: place.log)
+        log.record([
+            .ofPartition(.delete(.call, id: place.id)), log.outbox.answer(message, at: place, result),
+        ])
     }
 }
 
@@ -127,7 +143,7 @@ extension ActorRequest.Operation {
 }
 
 extension MessagePlace {
-    /// Names a kept call in storage.
+    /// Identifies a call in storage.
     fileprivate var id: [UInt8] {
         TurnOperation.itemID(UInt64(source.rawValue)) + TurnOperation.itemID(number)
     }

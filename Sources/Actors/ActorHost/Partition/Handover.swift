@@ -1,0 +1,60 @@
+/// A request to the host of a partition that is about to get another owner.
+package enum HandoverRequest: Sendable {
+    /// Stop gracefully, then call the closure once. It is never called if the epoch ends first.
+    case begin(@Sendable () -> Void)
+    /// Interrupt the work that is still running.
+    case insist
+    case cancel
+}
+
+/// Graceful handover of a partition (`docs/internals/decisions/0016-owners-hand-over.md`).
+///
+/// First, new steps are held and running steps may finish, while turns continue. Then the actors hibernate,
+/// so that the next owner counts no crash (W13), and new requests wait. Once those records are committed, the
+/// epoch can end without an unknown outcome.
+final class Handover {
+    private unowned let log: OwnedPartition
+    private var onDone: (@Sendable () -> Void)?
+    private var working = WorkingActors()
+
+    init(_ log: OwnedPartition) { self.log = log }
+
+    var holdsSteps: Bool { onDone != nil }
+
+    func handle(_ request: HandoverRequest) {
+        switch request {
+        case .begin(let done):
+            guard onDone == nil else { return }
+            guard log.isServing else { return done() }
+            onDone = done
+            log.shard.partitions.handingOver.insert(log.id)
+        case .insist:
+            if log.isServing, holdsSteps { unloadActors() }
+        case .cancel:
+            guard exchange(&onDone, with: nil) != nil else { return }
+            for actor in log.actors.sorted { actor.beginHeldSteps() }
+            if log.phase == .handingOver { log.resume() }
+        }
+    }
+
+    /// Called at the end of each round.
+    /// - Returns: whether the handover still waits for running work.
+    func advance() -> Bool {
+        guard log.isServing, holdsSteps else { return false }
+        guard working.haveFinished(among: { log.actors.sorted }) else { return true }
+        unloadActors()
+        return false
+    }
+
+    private func unloadActors() {
+        let log = log
+        log.phase = .handingOver
+        // One job for each actor, so that code that traps or blocks delays no other actor.
+        for actor in log.actors.sorted where actor.lifecycle.isActive {
+            log.shard.executor.post { if log.phase == .handingOver { actor.leaveInOrder() } }
+        }
+        log.shard.executor.post {
+            log.shard.whenCommitted(log, .call { if log.phase == .handingOver { log.handover.onDone?() } })
+        }
+    }
+}

@@ -1,0 +1,75 @@
+import ApusIdentifiers
+import ByteCoding
+import DequeModule
+import PartitionStore
+import Synchronization
+
+/// The partitions that a shard owns. Creates an `OwnedPartition` for each epoch, and drops it afterwards.
+final class PartitionTable {
+    private var byID: [PartitionID: OwnedPartition] = [:]
+    /// Unprocessed events and releases. They are stored here because user code can take over the thread.
+    private var events = Deque<PartitionEvent>()
+    private var releasing: [OwnedPartition] = []
+    /// Partitions whose handover waits for running steps.
+    var handingOver: Set<PartitionID> = []
+    /// Partitions that are not served yet, plus overdue actors that have not been woken. Read on any thread.
+    let startsLeft = Atomic<Int>(0)
+    var onServing: (PartitionID) -> Void = { _ in }
+    var failedReads = RareLine(every: .seconds(10))
+
+    subscript(id: PartitionID) -> OwnedPartition? { byID[id] }
+    var values: some Collection<OwnedPartition> { byID.values }
+    var served: [PartitionID] { values.filter(\.isServing).map(\.id).sorted() }
+    var hasUnprocessedWork: Bool { !events.isEmpty || !releasing.isEmpty }
+
+    func handle(_ arrived: [PartitionEvent], on shard: Shard) {
+        performReleases()
+        events.append(contentsOf: arrived)
+        // An isolated node loses many partitions at once, so the shard's timers are searched only once.
+        var ended: Set<PartitionID> = []
+        func cancelTimers() {
+            guard !ended.isEmpty else { return }
+            shard.timers.cancelAll { ended.contains($0.partition) }
+            ended = []
+        }
+        func drop(_ id: PartitionID) {
+            guard let log = byID.removeValue(forKey: id) else { return }
+            log.end()
+            ended.insert(id)
+        }
+        while let event = events.popFirst() {
+            switch event {
+            case .standDown(let id, let epoch):
+                if let log = byID[id], log.epoch <= epoch { drop(id) }
+            case .lead where shard.isStopping: startsLeft.subtract(1, ordering: .relaxed)
+            case .lead(let id, let epoch, let end):
+                drop(id)
+                cancelTimers()
+                byID[id] = OwnedPartition(id: id, end: end, epoch: epoch, shard: shard)
+            case .serve(let id, let epoch):
+                cancelTimers()
+                if let log = byID[id], log.epoch == epoch { log.serve() }
+            case .committed(let id, let position):
+                cancelTimers()
+                guard let log = byID[id] else { continue }
+                log.commit(position, shard.reading)
+                releasing.append(log)
+                performReleases()
+            }
+        }
+        cancelTimers()
+    }
+
+    /// Performs the responses, events and effects whose records are committed (R17).
+    private func performReleases() {
+        while let log = releasing.last {
+            while let release = log.popReleased() { release.perform() }
+            log.outbox.didCommit()
+            if releasing.last === log { releasing.removeLast() }
+        }
+    }
+
+    func continueHandovers() {
+        for id in handingOver.sorted() where byID[id]?.handover.advance() != true { handingOver.remove(id) }
+    }
+}

@@ -1,0 +1,146 @@
+import ClientProtocol
+import DequeModule
+
+/// Everything that waits for one address. The queue owns the order, the deadlines and the cancellation of its
+/// requests; `Dispatcher` decides when they run.
+///
+/// A reply can call back into the queue, so every method removes requests before it answers them.
+final class WaitQueue {
+    enum Entry {
+        case request(ShardRequest)
+        case subscription(Subscriber)
+
+        func fail(_ error: ActorError) {
+            switch self {
+            case .request(let request): request.reply(.failure(error))
+            case .subscription(let subscriber): subscriber.end(error)
+            }
+        }
+    }
+
+    /// A sender that waits for the completion of its message.
+    struct Sender {
+        var request: ShardRequest
+        var message: UInt64
+        /// Microseconds since 1970; nil for no limit.
+        var timeout: UInt64?
+    }
+
+    /// Requests that found the actor busy. All of them arrived before the entries of `ready`.
+    private var blocked: [ShardRequest] = []
+    /// Entries that start as soon as the partition is served.
+    private var ready = Deque<Entry>()
+    /// Whether the dispatcher is taking entries. New requests must then queue behind them.
+    private(set) var isDraining = false
+    private(set) var senders: [Sender] = []
+    private(set) var runWaiters: [ShardRequest] = []
+    /// Work of this activation that continues after the current turn, ahead of all requests.
+    var afterTurn = Deque<() -> Void>()
+    /// Work that continues when this activation has ended.
+    var afterUnload: [() -> Void] = []
+
+    var hasBlocked: Bool { !blocked.isEmpty }
+    var readyCount: Int { ready.count }
+    /// Whether the address needs a slot even without an actor.
+    var isInUse: Bool { isDraining || hasBlocked || !senders.isEmpty || !runWaiters.isEmpty }
+
+    // MARK: Requests that have not started
+
+    func block(_ request: ShardRequest) { blocked.append(request) }
+
+    /// - Returns: whether the caller must start to drain the queue.
+    func append(_ entry: Entry) -> Bool {
+        ready.append(entry)
+        return !exchange(&isDraining, with: true)
+    }
+
+    /// - Returns: whether the caller must start to drain the queue.
+    func prepend(_ request: ShardRequest) -> Bool {
+        ready.prepend(.request(request))
+        return !exchange(&isDraining, with: true)
+    }
+
+    /// Makes the blocked requests ready, ahead of later arrivals.
+    /// - Returns: whether the caller must start to drain the queue.
+    func unblock() -> Bool {
+        guard hasBlocked else { return false }
+        ready.prepend(contentsOf: exchange(&blocked, with: []).map(Entry.request))
+        return !exchange(&isDraining, with: true)
+    }
+
+    /// Removes the next ready entry. Draining ends when this returns nil.
+    func next() -> Entry? {
+        isDraining = !ready.isEmpty
+        return ready.popFirst()
+    }
+
+    func failUnstarted(_ error: ActorError) {
+        let entries = exchange(&blocked, with: []).map(Entry.request) + exchange(&ready, with: [])
+        for entry in entries { entry.fail(error) }
+    }
+
+    // MARK: Requests that wait for an outcome
+
+    func add(_ sender: Sender) { senders.append(sender) }
+
+    func takeSenders(where matches: (Sender) -> Bool = { _ in true }) -> [Sender] {
+        let taken = senders.filter(matches)
+        if !taken.isEmpty { senders.removeAll(where: matches) }
+        return taken
+    }
+
+    func failSenders(_ error: ActorError) {
+        for sender in takeSenders() { sender.request.reply(.failure(error)) }
+    }
+
+    /// The earliest timeout of a sender, or `.max`.
+    var nextTimeout: UInt64 { senders.isEmpty ? .max : senders.reduce(.max) { min($0, $1.timeout ?? .max) } }
+
+    func awaitRun(_ request: ShardRequest) { runWaiters.append(request) }
+
+    func endRun(_ result: Result<ActorReply, ActorError>) {
+        for request in exchange(&runWaiters, with: []) { request.reply(result) }
+    }
+
+    // MARK: All requests
+
+    /// Fails the requests whose deadline has passed, except senders, whose messages are already stored.
+    /// - Parameter now: microseconds of the monotonic clock.
+    func expire(at now: UInt64) {
+        for request in take(where: { $0.deadline ?? .max <= now }) {
+            request.reply(.failure(.deadlineExceeded))
+        }
+    }
+
+    /// Drops a request whose caller is gone. A request that is running is not in the queue, and continues.
+    func cancel(_ request: ShardRequest) {
+        let isSender = !takeSenders { $0.request === request }.isEmpty
+        if isSender || !take(where: { $0 === request }).isEmpty { request.abandon() }
+    }
+
+    func cancel(_ id: SubscriptionID) {
+        ready.removeAll { if case .subscription(let subscriber) = $0 { subscriber.id == id } else { false } }
+    }
+
+    /// Moves the requests of the address's previous slot into this new queue.
+    func takeRequests(from old: WaitQueue) {
+        swap(&blocked, &old.blocked)
+        swap(&ready, &old.ready)
+        swap(&isDraining, &old.isDraining)
+        swap(&senders, &old.senders)
+        swap(&runWaiters, &old.runWaiters)
+    }
+
+    private func take(where matches: (ShardRequest) -> Bool) -> [ShardRequest] {
+        var taken: [ShardRequest] = []
+        func take(_ request: ShardRequest) -> Bool {
+            guard matches(request) else { return false }
+            taken.append(request)
+            return true
+        }
+        blocked.removeAll(where: take)
+        ready.removeAll { if case .request(let request) = $0 { take(request) } else { false } }
+        runWaiters.removeAll(where: take)
+        return taken
+    }
+}
