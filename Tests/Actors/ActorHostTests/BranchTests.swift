@@ -10,7 +10,7 @@ import WorkflowTrials
 struct BranchTests {
     @Test("W41 W2: branches run side by side, all settle, and their results come in order")
     func join() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["completed", #"["ab","3","1"]"#]) { workflow, log in
             let (users, name, _) = try await workflow.join(
                 "update-all",
                 Branch("users") { branch in
@@ -38,7 +38,6 @@ struct BranchTests {
             node.crash()
             return [try await node.end(), try await node.notes()]
         }
-        #expect(seen == ["completed", #"["ab","3","1"]"#])
         #expect(
             Set(effects.map(\.step)) == [
                 "update-all/users/update", "update-all/orders/first", "update-all/products/update",
@@ -47,7 +46,9 @@ struct BranchTests {
 
     @Test("W41: what fails is named, after all have settled; a replay throws the same")
     func joinFails() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: [
+            "waiting", "waiting", #"["a StepFailure","c Oops","all"]"#, #"["b"]"#,
+        ]) { workflow, log in
             do {
                 try await workflow.join(
                     "all",
@@ -67,12 +68,11 @@ struct BranchTests {
             node.crash()
             return [first, try await node.end(), try await node.notes(), "\(node.effects.distinctNames)"]
         }
-        #expect(seen == ["waiting", "waiting", #"["a StepFailure","c Oops","all"]"#, #"["b"]"#])
     }
 
     @Test("W41: failFast gives the others up, and the limit lets few begin at once")
     func failFastAndLimit() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["completed", #"["2","xx","yy"]"#]) { workflow, log in
             do {
                 try await workflow.forEach("each", over: [1, 2, 3, 4], limit: 1, failFast: true) {
                     branch, item in
@@ -93,7 +93,6 @@ struct BranchTests {
             try await node.create()
             return [try await node.end(), try await node.notes()]
         }
-        #expect(seen == ["completed", #"["2","xx","yy"]"#])
         #expect(effects.map(\.name) == ["1", "2", "3"])
     }
 
@@ -115,7 +114,10 @@ struct BranchTests {
 
     @Test("W42: a message wins against a timeout, and the other way round", arguments: [true, false])
     func race(bids: Bool) async throws {
-        let (seen, _) = try await inAllWays(options: ActorOptions(), Self.auction) { node in
+        try await inAllWays(
+            expecting: ["completed", bids ? "42" : "0", bids ? #"["42"]"# : #"["0"]"#],
+            options: ActorOptions(), Self.auction
+        ) { node in
             try await node.create()
             try await node.until("waiting") { try await node.describe("lab", "a").status == "waiting" }
             if bids { try await node.send("lab", "a", "numbers", "42") }
@@ -128,12 +130,11 @@ struct BranchTests {
                 "\(node.effects.distinctNames)",
             ]
         }
-        #expect(seen == ["completed", bids ? "42" : "0", bids ? #"["42"]"# : #"["0"]"#])
     }
 
     @Test("W42: what a loser took goes back to its place; a running effect is cancelled and not waited for")
     func losers() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["completed", #"["7","first","second"]"#]) { workflow, log in
             let winner = try await workflow.race(
                 "r",
                 Branch("slow") { branch in
@@ -159,12 +160,11 @@ struct BranchTests {
             try await node.send("lab", "a", "numbers", "7")
             return [try await node.end(), try await node.notes()]
         }
-        #expect(seen == ["completed", #"["7","first","second"]"#])
     }
 
     @Test("W42: a race that all lose names each; a retry or a sleep fails nothing")
     func allLose() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["completed", #"["a","b"]"#, "5"]) { workflow, log in
             do {
                 _ = try await workflow.race(
                     "r", Branch("a") { _ -> Int in throw Oops("a") },
@@ -186,13 +186,13 @@ struct BranchTests {
             try await node.create()
             return [try await node.end(), try await node.notes(), try await node.call("lab", "a", "count")]
         }
-        #expect(seen == ["completed", #"["a","b"]"#, "5"])
     }
 
     @Test("W43 W45: joins and races in loops, branches and each other survive every pause")
     func nested() async throws {
         let options = ActorOptions(retainedIterations: 1)
-        let (seen, effects) = try await inAllWays(options: options) { workflow, log in
+        let effects = try await inAllWays(expecting: ["completed", #"["8"]"#, "6"], options: options) {
+            workflow, log in
             let sum = try await workflow.loop("rounds", state: 0) { loop, sum in
                 let round = sum
                 let (a, b) = try await loop.join(
@@ -227,13 +227,12 @@ struct BranchTests {
             try await node.create()
             return [try await node.end(), try await node.notes(), try await node.call("lab", "a", "count")]
         }
-        #expect(seen == ["completed", #"["8"]"#, "6"])
         #expect(effects.map(\.name) == ["y0", "y4"])
     }
 
     @Test("W34: what a failing branch took and did not complete is answered with its error")
     func unanswered() async throws {
-        let seen = try await withoutCrashes { workflow, _ in
+        try await withoutCrashes(expecting: "completed") { workflow, _ in
             do {
                 try await workflow.join(
                     "j",
@@ -248,12 +247,12 @@ struct BranchTests {
             }
             return try await node.end()
         }
-        #expect(seen == "completed")
     }
 
     @Test("W8: a branch's time and chance are the same on each replay")
     func deterministic() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["completed", #"["true true","true true","true true"]"#]) {
+            workflow, _ in
             let start = workflow.now
             let texts = try await workflow.forEach("each", over: [1, 2, 3]) { branch, item in
                 let before = branch.now
@@ -273,7 +272,6 @@ struct BranchTests {
             try await node.send("lab", "a", "jobs", #""go""#)
             return [try await node.end(), try await node.notes()]
         }
-        #expect(seen == ["completed", #"["true true","true true","true true"]"#])
     }
 
     @Test("W7: an ended join with other branches than the code stalls the run, and says so")
@@ -324,7 +322,7 @@ struct BranchTests {
 
     @Test("W42: a loser gives back what it took although the winner comes first after a crash")
     func losersBehindWinners() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["completed", #"["7","job"]"#]) { workflow, _ in
             let winner = try await workflow.race(
                 "r", Branch("quick") { branch in "\(try await branch.next("take", from: \.numbers).body)" },
                 Branch("slow") { branch in
@@ -340,12 +338,11 @@ struct BranchTests {
             try await node.send("lab", "a", "numbers", "7")
             return [try await node.end(), try await node.notes()]
         }
-        #expect(seen == ["completed", #"["7","job"]"#])
     }
 
     @Test("W34: what a failed branch gives back is taken by one that waits")
     func redelivered() async throws {
-        let seen = try await withoutCrashes { workflow, _ in
+        try await withoutCrashes(expecting: #"["sweep"]"#) { workflow, _ in
             do {
                 try await workflow.join(
                     "j",
@@ -363,7 +360,6 @@ struct BranchTests {
             try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
             return try await node.notes()
         }
-        #expect(seen == #"["sweep"]"#)
     }
 
     @Test("W7: branches of a join that goes on cannot be renamed, nor can a limit of time be dropped")
@@ -400,7 +396,8 @@ struct BranchTests {
 
     @Test("W33: a message is completed by the branch that took it")
     func completion() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: [#""late""#, #"["MessageOfAnotherBranch","MessageOfAnotherBranch"]"#])
+        { workflow, _ in
             let ask = try await workflow.next("take", from: \.asks)
             let other = try await workflow.forEach("each", over: [1, 2]) { _, _ in
                 do { try await ask.complete("early") } catch { return "\(type(of: error))" }
@@ -411,7 +408,6 @@ struct BranchTests {
         } _: { node in
             [try await node.request("lab", "a", "asks", #""?""#), try await node.notes()]
         }
-        #expect(seen == [#""late""#, #"["MessageOfAnotherBranch","MessageOfAnotherBranch"]"#])
     }
 
     @Test("W80: what a loser still waited for is told as cancelled, like its branch")

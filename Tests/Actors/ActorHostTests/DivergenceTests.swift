@@ -108,7 +108,10 @@ struct DivergenceTests {
 
     @Test("W7: a name that is used twice in code that was never different")
     func twiceFromTheStart() async throws {
-        let seen = try await withoutCrashes { workflow, log in
+        let reason =
+            #"the name "one" is used twice in its scope: first for a step, then for a step after "two"; "#
+            + "give each operation a unique name"
+        try await withoutCrashes(expecting: ["stalled", reason, "one"]) { workflow, log in
             try await workflow.step("one") { log.note("one") }
             try await workflow.sleep("two", for: .zero)
             try await workflow.step("one") { log.note("again") }
@@ -117,10 +120,6 @@ struct DivergenceTests {
             let found = try await node.settle("lab", "a")
             return [found.status, found.reason] + node.effects.distinctNames
         }
-        let reason =
-            #"the name "one" is used twice in its scope: first for a step, then for a step after "two"; "#
-            + "give each operation a unique name"
-        #expect(seen == ["stalled", reason, "one"])
     }
 
     private static func worker(_ step: String) -> LabActor.Script {
@@ -150,7 +149,12 @@ struct DivergenceTests {
     private func check(
         _ change: Change, _ original: @escaping LabActor.Script, fixed: LabActor.Script
     ) async throws {
-        let (seen, _) = try await inAllWays(original) { node in
+        try await inAllWays(
+            expecting: [
+                "waiting", "1", "stalled", "2", "3", "stalled true", "completed", "first", "second", "third",
+            ],
+            original
+        ) { node in
             var seen: [String] = []
             try await node.create()
             seen.append(try await node.end())
@@ -174,11 +178,6 @@ struct DivergenceTests {
             seen.append(try await node.end())
             return seen + node.effects.distinctNames
         }
-        #expect(
-            seen == [
-                "waiting", "1", "stalled", "2", "3", "stalled true", "completed", "first", "second", "third",
-            ],
-            "\(change.name)")
     }
 }
 

@@ -9,7 +9,7 @@ import WorkflowTrials
 struct DowntimeTests {
     @Test("W42: the earlier sleep wins a race, even if its branch has more to do")
     func earlierSleepWins() async throws {
-        let notes = try await withoutCrashes { workflow, _ in
+        try await withoutCrashes(expecting: #"["early"]"#) { workflow, _ in
             let winner = try await workflow.race(
                 "first",
                 Branch("late") { branch -> String in
@@ -29,12 +29,11 @@ struct DowntimeTests {
             try await node.until("the run ends") { try await node.end() == "completed" }
             return try await node.notes()
         }
-        #expect(notes == #"["early"]"#)
     }
 
     @Test("a timeout and a delayed message keep their order", arguments: [5, 20])
     func timeoutOrMessage(delay: Int) async throws {
-        let notes = try await withoutCrashes { workflow, _ in
+        try await withoutCrashes(expecting: (delay < 10 ? #"["job"]"# : #"["timeout"]"#)) { workflow, _ in
             let job = try await workflow.next("job", from: \.jobs, within: .seconds(10))?.body
             try await workflow.turn("note") { $0.state.notes.append(job ?? "timeout") }
         } _: { node -> String in
@@ -44,7 +43,6 @@ struct DowntimeTests {
             try await node.until("the run ends") { try await node.end() == "completed" }
             return try await node.notes()
         }
-        #expect(notes == (delay < 10 ? #"["job"]"# : #"["timeout"]"#))
     }
 
     struct Clock: DurableActor {

@@ -15,7 +15,7 @@ private struct Plain: Error {}
 struct ErrorValueTests {
     @Test("W16: a step's error comes back as what it was, live and on each replay")
     func errors() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: #"["3","another type","no","Plain"]"#) { workflow, _ in
             var notes: [String] = []
             do {
                 try await workflow.step("charge", retryIf: { _ in false }) {
@@ -42,6 +42,5 @@ struct ErrorValueTests {
             _ = try await node.end()
             return try await node.notes()
         }
-        #expect(seen == #"["3","another type","no","Plain"]"#)
     }
 }

@@ -56,21 +56,23 @@ struct InterruptedStepTests {
 
     @Test("W54: a cancellation compensates the interrupted step first", arguments: [true, false])
     func cancel(undoing: Bool) async throws {
-        let (seen, _) = try await inAllWays(Self.order) { node -> [[String]] in
+        let undone = undoing ? ["refund unknown", "release"] : []
+        try await inAllWays(
+            expecting: [["cancelled"], ["reserve", "charge"] + undone, ["charge"]], Self.order
+        ) { node -> [[String]] in
             try await startCharging(node)
             let detail = try await outcome(of: .cancel(undoing: undoing), node)
             #expect(detail.contains("outcome unknown: \"charge\""))
             return [[try await node.end()], node.effects.distinctNames, try await unknownSteps(node)]
         }
-        let undone = undoing ? ["refund unknown", "release"] : []
-        #expect(seen == [["cancelled"], ["reserve", "charge"] + undone, ["charge"]])
     }
 
     @Test(
         "W54 W81: a rewind and a restart compensate the interrupted step, and no other",
         arguments: [Steering.Command.rewind(step: "charge"), .rewind(step: "reserve"), .restart()])
     func rewindAndRestart(command: Steering.Command) async throws {
-        let (seen, _) = try await inAllWays(Self.order) { node -> [String] in
+        try await inAllWays(expecting: ["completed", "charge", "refund unknown", "charge"], Self.order) {
+            node -> [String] in
             try await startCharging(node)
             let key = node.effects.entries.first { $0.name == "charge" }?.idempotencyKey ?? "none"
             #expect(try await outcome(of: command, node).contains(key))
@@ -80,7 +82,6 @@ struct InterruptedStepTests {
             let effects = node.effects.entries.filter { keys.insert($0.idempotencyKey).inserted }
             return [status] + effects.map(\.name).filter { $0 != "reserve" }
         }
-        #expect(seen == ["completed", "charge", "refund unknown", "charge"])
     }
 
     @Test("W81: a preview lists the running step and does not interrupt it")
@@ -102,7 +103,9 @@ struct InterruptedStepTests {
 
     @Test("W42 W54: the step of a losing branch is recorded, and compensated before the race returns")
     func lostRace() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: [
+            ["refund unknown", "after"], ["first/mail/send", "first/pay/charge"], ["done"],
+        ]) { workflow, log in
             _ = try await workflow.race(
                 "first",
                 Branch("stop") { try await $0.next("word", from: \.jobs).body },
@@ -132,12 +135,12 @@ struct InterruptedStepTests {
                 Array(names.suffix(2)), unknown, [try await node.steer("lab", "a", .rewind(step: "after"))],
             ]
         }
-        #expect(seen == [["refund unknown", "after"], ["first/mail/send", "first/pay/charge"], ["done"]])
     }
 
     @Test("W50: a step whose result cannot be stored is compensated with that result")
     func unstorableResult() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["failed", "measure", "undo inf", "measure"]) {
+            workflow, log in
             try await workflow.step("measure") { () -> Double in
                 log.note("measure")
                 return .infinity
@@ -151,7 +154,6 @@ struct InterruptedStepTests {
                 Set(node.effects.entries.filter { $0.name == "measure" }.map(\.idempotencyKey)).count == 1)
             return [status] + node.effects.distinctNames + (try await unknownSteps(node))
         }
-        #expect(seen == ["failed", "measure", "undo inf", "measure"])
         #expect(effects.count == 2)
     }
 
@@ -169,14 +171,14 @@ struct InterruptedStepTests {
             }
         }
         let fixed = script(letters: 1)
-        let seen = try await withoutCrashes(script(letters: 1 << 20)) { node -> [String] in
+        try await withoutCrashes(expecting: ["stalled", "42", "charge"], script(letters: 1 << 20)) {
+            node -> [String] in
             try await node.create()
             let before = try await node.end()
             try node.deploy(Lab(node.effects, fixed))
             try await node.until("the run ends") { try await node.end() == "completed" }
             return [before, try await node.call("lab", "a", "count")] + node.effects.entries.map(\.name)
         }
-        #expect(seen == ["stalled", "42", "charge"])
     }
 
     struct Booking: DurableActor {

@@ -69,11 +69,10 @@ import WorkflowTrials
         let script: LabActor.Script = { workflow, log in
             for name in ["caf\u{E9}", "cafe\u{301}"] { try await workflow.step(name) { log.note("step") } }
         }
-        let (status, effects) = try await inAllWays(script) { node in
+        let effects = try await inAllWays(expecting: "completed", script) { node in
             try await node.create()
             return try await node.end()
         }
-        #expect(status == "completed")
         #expect(Set(effects.map(\.idempotencyKey)).count == 2)
     }
 

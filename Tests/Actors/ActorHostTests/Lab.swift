@@ -150,39 +150,31 @@ struct Oops: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
+func labTrial(options: ActorOptions = ActorOptions(), _ script: @escaping LabActor.Script) -> Trial<Lab> {
+    Trial { Lab($0, options: options, script) }
+}
+
 /// Runs a script live, hibernated and crashed after each record, and requires the expected result each time.
+/// - Returns: the effects of the live run.
+@discardableResult
 func inAllWays<Observation: Equatable & Sendable>(
     expecting expected: Observation, options: ActorOptions = ActorOptions(),
-    _ script: @escaping LabActor.Script, _ body: @Sendable (TrialNode<Lab>) async throws -> Observation
-) async throws {
-    let observation = try await inAllWays(options: options, script, body).observation
-    #expect(observation == expected)
+    _ script: @escaping LabActor.Script, _ body: @Sendable (TrialNode<Lab>) async throws -> Observation,
+    sourceLocation: SourceLocation = #_sourceLocation
+) async throws -> [EffectLog.Entry] {
+    let (observation, effects) = try await labTrial(options: options, script).run(body)
+    #expect(observation == expected, sourceLocation: sourceLocation)
+    return effects
 }
 
 /// Runs a script live and hibernated, and requires the expected result each time.
 func withoutCrashes<Observation: Equatable & Sendable>(
-    expecting expected: Observation, _ script: @escaping LabActor.Script,
-    _ body: @Sendable (TrialNode<Lab>) async throws -> Observation
+    expecting expected: Observation, options: ActorOptions = ActorOptions(),
+    _ script: @escaping LabActor.Script, _ body: @Sendable (TrialNode<Lab>) async throws -> Observation,
+    sourceLocation: SourceLocation = #_sourceLocation
 ) async throws {
-    let observation = try await withoutCrashes(script, body)
-    #expect(observation == expected)
-}
-
-/// Runs a script live, hibernated and crashed after each record. The caller must check the result: executions
-/// that agree can all be wrong.
-func inAllWays<Observation: Equatable & Sendable>(
-    options: ActorOptions = ActorOptions(), _ script: @escaping LabActor.Script,
-    _ body: @Sendable (TrialNode<Lab>) async throws -> Observation
-) async throws -> (observation: Observation, effects: [EffectLog.Entry]) {
-    try await Trial { Lab($0, options: options, script) }.run(body)
-}
-
-/// Runs a script live and hibernated. The caller must check the result.
-func withoutCrashes<Observation: Equatable & Sendable>(
-    options: ActorOptions = ActorOptions(), _ script: @escaping LabActor.Script,
-    _ body: @Sendable (TrialNode<Lab>) async throws -> Observation
-) async throws -> Observation {
-    try await Trial { Lab($0, options: options, script) }.runWithoutCrashes(body)
+    let observation = try await labTrial(options: options, script).runWithoutCrashes(body)
+    #expect(observation == expected, sourceLocation: sourceLocation)
 }
 
 /// Runs a script in the live way only.

@@ -102,7 +102,12 @@ struct LifeTests {
 
     @Test("A2: get, create, getOrCreate and destroy, and the key is free again")
     func creation() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(
+            expecting: [
+                "actor.not_found", "actor.not_found", nil, "actor.duplicate_key", nil, "5",
+                "actor.kind_not_found",
+            ], Self.idle
+        ) { node in
             var seen: [String?] = []
             seen.append(try await node.refusal("lab", "a", .describe))
             seen.append(try await node.refusal("lab", "a", .history))
@@ -113,12 +118,10 @@ struct LifeTests {
             seen.append(try await node.refusal("nothing", "a", .describe))
             return seen
         }
-        #expect(
-            seen == [
-                "actor.not_found", "actor.not_found", nil, "actor.duplicate_key", nil, "5",
-                "actor.kind_not_found",
-            ])
-        let after = try await withoutCrashes(Self.idle) { node in
+        try await withoutCrashes(
+            expecting: [nil, "actor.not_found", "actor.not_found", nil, "waiting", "0", "actor.not_found"],
+            Self.idle
+        ) { node in
             try await node.create("lab", "a", input: #"{"start":5}"#)
             try await node.send("lab", "a", "jobs", #""x""#)
             _ = try await node.end()
@@ -132,7 +135,6 @@ struct LifeTests {
             seen.append(try await node.refusal("lab", "a", .describe))
             return seen
         }
-        #expect(after == [nil, "actor.not_found", "actor.not_found", nil, "waiting", "0", "actor.not_found"])
     }
 
     @Test("A13 A2: a creation that is asked for again after a lost reply is no duplicate")
@@ -192,7 +194,13 @@ struct LifeTests {
 
     @Test("A4: a hook that throws on creation leaves nothing behind")
     func failingHooks() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(
+            expecting: [
+                "user.unlucky", "actor.not_found", "internal.internal_error", "actor.not_found",
+                "actor.validation_error",
+                "0",
+            ] as [String?], Self.idle
+        ) { node in
             var seen: [String?] = []
             for start in [13, 14] {
                 let input = Payload(#"{"start":\#(start)}"#)
@@ -202,12 +210,6 @@ struct LifeTests {
             seen.append(try await node.refusal("lab", "a", .create(input: Payload(#"{"start":"x"}"#))))
             return seen + ["\(node.store.recordCount)"]
         }
-        #expect(
-            seen == [
-                "user.unlucky", "actor.not_found", "internal.internal_error", "actor.not_found",
-                "actor.validation_error",
-                "0",
-            ])
         let (hooks, _) = try await Trial { _ in Hooks() }.run { node in
             var seen: [String?] = []
             for mode in ["no wake", "end"] {

@@ -24,7 +24,7 @@ struct LoopTests {
 
     @Test("W40: the state goes from iteration to iteration, and the value of the last is the loop's")
     func stateAndValue() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["completed", "30"]) { workflow, log in
             let sum = try await workflow.loop("sum", state: [0]) { loop, list in
                 let next = list.count
                 let value = try await loop.step("square") {
@@ -43,14 +43,14 @@ struct LoopTests {
             try await node.send("lab", "a", "jobs", #""go""#)
             return [try await node.end(), try await node.call("lab", "a", "count")]
         }
-        #expect(seen == ["completed", "30"])
         #expect(effects.count == 4)
     }
 
     @Test("W40: a loop of 200 iterations keeps the last 20, and a replay goes on in the current one")
     func pruning() async throws {
         let options = ActorOptions(historyMax: 100)
-        let seen = try await withoutCrashes(options: options) { workflow, log in
+        try await withoutCrashes(expecting: ["waiting", "true", "true 199"], options: options) {
+            workflow, log in
             try await workflow.loop("rounds") { loop in
                 let job = try await loop.next("take", from: \.numbers)
                 try await loop.step("work") {
@@ -77,7 +77,6 @@ struct LoopTests {
                 "\((179...180).contains(numbers.min() ?? -1)) \(numbers.max() ?? -1)",
             ]
         }
-        #expect(seen == ["waiting", "true", "true 199"])
     }
 
     @Test("W40: crashes at each record around the pruning line leave the same history")
@@ -106,7 +105,9 @@ struct LoopTests {
 
     @Test("W40: no iterations are kept if none are to be kept, and a loop without operations ends")
     func extremes() async throws {
-        let (seen, _) = try await inAllWays(options: ActorOptions(retainedIterations: 0)) { workflow, _ in
+        try await inAllWays(
+            expecting: ["completed", "500", "[]"], options: ActorOptions(retainedIterations: 0)
+        ) { workflow, _ in
             let rounds = try await workflow.loop("idle", state: 0) { _, round in
                 round += 1
                 return round == 500 ? .done(round) : .again
@@ -124,12 +125,15 @@ struct LoopTests {
                 status, try await node.call("lab", "a", "count"), "\(try await iterations(node).numbers)",
             ]
         }
-        #expect(seen == ["completed", "500", "[]"])
     }
 
     @Test("W80: each state has its name, its since, and says what it waits for")
     func states() async throws {
-        let seen = try await withoutCrashes { workflow, log in
+        try await withoutCrashes(expecting: [
+            #"running: step "hold", attempt 1"#, "sleeping: a timer",
+            #"waiting: a message in "jobs" or "numbers""#,
+            #"retrying: the next attempt of step "flaky""#, "failed: the end",
+        ]) { workflow, log in
             try await workflow.step("hold", timeout: nil) {
                 while !log.entries.contains(where: { $0.name == "release" }) { await Task.yield() }
             }
@@ -158,12 +162,6 @@ struct LoopTests {
             try await note("failed")
             return seen
         }
-        #expect(
-            seen == [
-                #"running: step "hold", attempt 1"#, "sleeping: a timer",
-                #"waiting: a message in "jobs" or "numbers""#,
-                #"retrying: the next attempt of step "flaky""#, "failed: the end",
-            ])
     }
 
     @Test("W80: since is when the state began, awake and asleep")

@@ -60,13 +60,12 @@ struct MessageTests {
             let own = try await workflow.call("own", \Lab.lab, "a") { $0.add(1) }
             try await Self.note("\(first) \(second) \(read) \(own)", "note", &workflow)
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(expecting: ["completed", #"["4 7 7 1"]"#, "7"], script) { node in
             try await node.create()
             return [
                 try await node.end(), try await node.notes(), try await node.call("lab", "e", "count"),
             ]
         }
-        #expect(seen == ["completed", #"["4 7 7 1"]"#, "7"])
     }
 
     @Test("W60: what the other actor throws is the result, and so is that it has no such action")
@@ -85,16 +84,15 @@ struct MessageTests {
             let text = seen.joined(separator: ", ")
             try await Self.note(text, "note", &workflow)
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        let errors =
+            #"user.too_late [\"hour\": \"23\"], internal.internal_error, "#
+            + "actor.kind_not_found"
+        try await inAllWays(expecting: ["completed", "[\"\(errors)\"]", "0"], script) { node in
             try await node.create()
             return [
                 try await node.end(), try await node.notes(), try await node.call("lab", "e", "count"),
             ]
         }
-        let errors =
-            #"user.too_late [\"hour\": \"23\"], internal.internal_error, "#
-            + "actor.kind_not_found"
-        #expect(seen == ["completed", "[\"\(errors)\"]", "0"])
     }
 
     @Test("W60: what a run and its turns send arrives once, in order")
@@ -109,25 +107,24 @@ struct MessageTests {
                 }
             }
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(
+            expecting: [
+                "completed", #"["0","10","20","1","11","21","2","12","22"]"#, #"["30","31","32"]"#,
+            ], script
+        ) { node in
             try await node.create()
             return [try await node.end(), try await Self.noted(node, 9), try await Self.noted(node, 3, "c")]
         }
-        #expect(
-            seen == [
-                "completed", #"["0","10","20","1","11","21","2","12","22"]"#, #"["30","31","32"]"#,
-            ])
     }
 
     @Test("W20, W60: a turn that fails sends nothing; one that ends its actor sends what it says")
     func turnsOfActions() async throws {
-        let (seen, _) = try await inAllWays(Self.script { _ in }) { node in
+        try await inAllWays(expecting: ["user.unlucky", #"["1","2"]"#], Self.script { _ in }) { node in
             let refused = try await node.refusal("lab", "c", .action("tell", input: Payload("13")))
             _ = try await node.call("lab", "c", "tell", "1")
             _ = try await node.call("lab", "c", "farewell", "2")
             return [refused ?? "", try await Self.noted(node, 2)]
         }
-        #expect(seen == ["user.unlucky", #"["1","2"]"#])
     }
 
     @Test("W60: a message that cannot be delivered comes back and is kept; the next one arrives")
@@ -137,7 +134,7 @@ struct MessageTests {
             try await workflow.send("stranger", 1, to: \.knocks, of: \Strangers.stranger, "e")
             try await workflow.send("last", 7, to: \.numbers, of: \Lab.lab, "e")
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(expecting: [#"["7"]"#, "true", "true", "true"], script) { node in
             try await node.create()
             let numbers = try await Self.noted(node, 1)
             var text = ""
@@ -150,7 +147,6 @@ struct MessageTests {
                 "\(text.contains(#""to":"stranger/e","queue":"knocks","body":1"#))",
             ]
         }
-        #expect(seen == [#"["7"]"#, "true", "true", "true"])
     }
 
     @Test("W32, W60: a call with a time ends without an answer, and a late one changes nothing")
@@ -160,13 +156,12 @@ struct MessageTests {
             let some = try await workflow.call("some", \Lab.lab, "e", within: .seconds(60)) { $0.add(1) }
             try await Self.note("\(none == nil) \(some ?? 0)", "note", &workflow)
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(expecting: ["completed", #"["true 2"]"#, "2"], script) { node in
             try await node.create()
             return [
                 try await node.end(), try await node.notes(), try await node.call("lab", "e", "count"),
             ]
         }
-        #expect(seen == ["completed", #"["true 2"]"#, "2"])
     }
 
     @Test("A31, W60: a message to another actor has a delay, a priority, and a key that lets it count once")
@@ -179,14 +174,13 @@ struct MessageTests {
             }
             try await workflow.send("last", 4, to: \.numbers, of: \Lab.lab, "e", deduplicationKey: "k")
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(expecting: [#"["2"]"#, #"["2","1"]"#], script) { node in
             try await node.create()
             _ = try await node.end()
             let early = try await Self.noted(node, 1)
             node.clock.advance(by: .seconds(60))
             return [early, try await Self.noted(node, 2)]
         }
-        #expect(seen == [#"["2"]"#, #"["2","1"]"#])
     }
 
     @Test("W60: a full queue holds messages back until there is room")
@@ -203,7 +197,8 @@ struct MessageTests {
                 try await loop.turn("note") { $0.state.notes.append(job.body) }
             }
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(expecting: #"["0","1","2","3","4","5","6","7","8","9","10","11"]"#, script) {
+            node in
             try await node.create()
             try await node.until("the queue is full") {
                 try await Self.description(node, "e").contains(#""jobs":5"#)
@@ -215,7 +210,6 @@ struct MessageTests {
             }
             return try await node.notes("e")
         }
-        #expect(seen == #"["0","1","2","3","4","5","6","7","8","9","10","11"]"#)
     }
 
     @Test("W60: a message to a run that has ended, or that waits too long for room, comes back")
@@ -231,7 +225,7 @@ struct MessageTests {
             default: _ = try await workflow.next("never", from: \.asks)
             }
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(expecting: [true, false], script) { node in
             try await node.create()
             var text = ""
             try await node.until("four came back") {
@@ -241,7 +235,6 @@ struct MessageTests {
             }
             return [text.contains("\"body\":\"5\""), text.contains("\"body\":\"4\"")]
         }
-        #expect(seen == [true, false])
     }
 
     @Test("W60: an answer to an actor that is gone is dropped, and what follows goes on")
@@ -277,7 +270,7 @@ struct MessageTests {
             let none = try await workflow.call("none", \Lab.lab, "e", within: .zero) { $0.slow(5) }
             try await Self.note("\(some) \(code) \(none == nil)", "note", &workflow)
         }
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(expecting: ["completed", #"["4 unlucky true"]"#, #"["1"]"#], script) { node in
             try await node.create()
             let status = try await node.end()
             try await node.until("the call that nobody waits for has ended") {
@@ -292,7 +285,6 @@ struct MessageTests {
             }
             return [status, try await node.notes(), try await Self.noted(node, 1)]
         }
-        #expect(seen == ["completed", #"["4 unlucky true"]"#, #"["1"]"#])
     }
 
     @Test("W60: an answer to an actor that the code cannot wake is kept until it can")
@@ -334,12 +326,11 @@ struct MessageTests {
 
     @Test("A11: an asynchronous action calls other actors")
     func actionsCall() async throws {
-        let (seen, _) = try await inAllWays(Self.script { _ in }) { node in
+        try await inAllWays(expecting: ["0", "user.unlucky"], Self.script { _ in }) { node in
             let sum = try await node.call("lab", "c", "gather", #"["d","e"]"#)
             let refused = try await node.refusal("lab", "c", .action("gather", input: Payload(#"["bad"]"#)))
             return [sum, refused ?? ""]
         }
-        #expect(seen == ["0", "user.unlucky"])
     }
 
     @Test("W60: the history tells what was sent and called, and what came of it")

@@ -34,7 +34,7 @@ struct ObservingTests {
     @Test(
         "A41: an observer knows what is told to everybody who asks, from before the actor's life to its end")
     func agreement() async throws {
-        let (seen, _) = try await inAllWays(Self.journey) { node in
+        let (seen, _) = try await labTrial(Self.journey).run { node in
             let observer = try Observer(node)
             try await observer.untilItAgrees("that there is no actor")
             try await node.create()
@@ -58,7 +58,7 @@ struct ObservingTests {
     }
     @Test("A41: people change more of a run than what is newest in its history, and observers hear all of it")
     func steering() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["failed", "done", "done", "done"]) { workflow, log in
             try await workflow.join(
                 "all", failFast: true,
                 Branch("card") { branch in
@@ -82,16 +82,15 @@ struct ObservingTests {
             try await observer.untilItAgrees("about the parked actor")
             return seen
         }
-        #expect(seen == ["failed", "done", "done", "done"])
     }
 
     @Test("A41: a long history comes in parts, each at most 256 KiB, and only when the one before was read")
     func parts() async throws {
-        let sizes = try await withoutCrashes { workflow, _ in
+        let sizes = try await labTrial { workflow, _ in
             for number in 0..<30 {
                 try await workflow.step("step \(number)") { String(repeating: "x", count: 20_000) }
             }
-        } _: { node in
+        }.runWithoutCrashes { node in
             try await node.create()
             _ = try await node.end()
             let observer = try Observer(node)

@@ -16,7 +16,12 @@ struct PausingTests {
 
     @Test("W81: a paused run does nothing until it is resumed, over crashes too; its actor answers")
     func pauses() async throws {
-        let (seen, effects) = try await inAllWays(Self.worker) { node in
+        let effects = try await inAllWays(
+            expecting: [
+                "waiting", "done", "nothing to do", "5", "paused true", "done", "waiting", "before: []",
+                "nothing to do",
+            ], Self.worker
+        ) { node in
             try await node.create()
             var seen = [try await node.end()]
             seen.append(try await node.steer("lab", "a", .pause(reason: "a new price list")))
@@ -32,17 +37,17 @@ struct PausingTests {
             seen.append(try await node.end())
             return seen + ["before: \(before)", try await node.steer("lab", "a", .resume)]
         }
-        #expect(
-            seen == [
-                "waiting", "done", "nothing to do", "5", "paused true", "done", "waiting", "before: []",
-                "nothing to do",
-            ])
         #expect(Set(effects.map(\.name)) == ["one"])
     }
 
     @Test("W81: a node that is to pause a kind does so with runs that it finds and that begin there")
     func pausedAtStart() async throws {
-        let seen = try await withoutCrashes(Self.worker) { node in
+        try await withoutCrashes(
+            expecting: [
+                "waiting", "paused", "paused", "5", "done", "waiting", "paused", "before: []", "waiting",
+                "paused", "after: [\"one\"]",
+            ], Self.worker
+        ) { node in
             try await node.create()
             var seen = [try await node.end()]
             try node.deploy(Lab(node.effects, Self.worker), pausing: ["lab"])
@@ -58,16 +63,12 @@ struct PausingTests {
             seen += [try await node.end(), try await node.end("b")]
             return seen + ["after: \(node.effects.distinctNames)"]
         }
-        #expect(
-            seen == [
-                "waiting", "paused", "paused", "5", "done", "waiting", "paused", "before: []", "waiting",
-                "paused", "after: [\"one\"]",
-            ])
     }
 
     @Test("W81: what a paused step has tried stays counted, and a sleep that is over ends at once")
     func timers() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["done", "paused", "paused", "done", "completed"]) {
+            workflow, log in
             try await workflow.sleep("a-day", for: .hours(24))
             try await workflow.step("after") { log.note("after") }
         } _: { node in
@@ -80,13 +81,14 @@ struct PausingTests {
             seen.append(try await node.steer("lab", "a", .resume))
             return seen + [try await node.end()]
         }
-        #expect(seen == ["done", "paused", "paused", "done", "completed"])
         #expect(Set(effects.map(\.name)) == ["after"])
     }
 
     @Test("W81: a cancelled run has ended, and its actor keeps what it holds", arguments: [false, true])
     func cancels(isPaused: Bool) async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: [
+            "waiting", "done", "nothing to do", "cancelled", "7", "nothing to do",
+        ]) { workflow, log in
             try await workflow.step("reserve") {
                 log.note("reserve")
             } rollback: {
@@ -105,7 +107,6 @@ struct PausingTests {
             seen.append(try await node.call("lab", "a", "count"))
             return seen + [try await node.steer("lab", "a", .recover)]
         }
-        #expect(seen == ["waiting", "done", "nothing to do", "cancelled", "7", "nothing to do"])
         #expect(Set(effects.map(\.name)) == ["reserve"])
     }
 
@@ -113,7 +114,7 @@ struct PausingTests {
         "W50 W81: on request the steps of a cancelled run are undone, the last one first",
         arguments: [false, true])
     func undoes(isPaused: Bool) async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["done", "cancelled"]) { workflow, log in
             for name in ["flight", "hotel"] {
                 try await workflow.step(name) {
                     log.note(name)
@@ -129,7 +130,6 @@ struct PausingTests {
             let done = try await node.steer("lab", "a", .cancel(undoing: true))
             return [done, try await node.end()]
         }
-        #expect(seen == ["done", "cancelled"])
         var names: [String] = []
         for entry in effects where !names.contains(entry.name) { names.append(entry.name) }
         #expect(names == ["flight", "hotel", "no hotel", "no flight"])
@@ -182,7 +182,7 @@ struct PausingTests {
 
     @Test("W34 W81: what a cancelled run has taken and not finished goes to the dead letters")
     func letsGo() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["done", "1"]) { workflow, _ in
             try await workflow.loop("tasks") { loop in
                 _ = try await loop.next("take", from: \.tasks)
                 try await loop.sleep("a-day", for: .hours(24))
@@ -196,7 +196,6 @@ struct PausingTests {
             let done = try await node.steer("lab", "a", .cancel(undoing: false))
             return [done, try await node.queued("lab", "a")]
         }
-        #expect(seen == ["done", "1"])
     }
 
     @Test("W81: a step that may be tried only once is not cut off by a pause")

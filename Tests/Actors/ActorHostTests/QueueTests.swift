@@ -21,7 +21,7 @@ struct QueueTests {
 
     @Test("A31: a higher priority is taken first, equal ones in the order of their arrival, over crashes too")
     func priority() async throws {
-        let (seen, _) = try await inAllWays(Self.later) { node in
+        try await inAllWays(expecting: [#"["b","d","c","a","e"]"#], Self.later) { node in
             for (body, priority) in [("a", 0), ("b", 9), ("c", 3)] {
                 _ = try await node.perform("lab", "a", Self.send(body, .init(priority: UInt8(priority))))
             }
@@ -30,7 +30,6 @@ struct QueueTests {
             _ = try await node.end()
             return [try await node.notes()]
         }
-        #expect(seen == [#"["b","d","c","a","e"]"#])
     }
 
     @Test("A31: a delayed message that an action sends to its own actor is taken at its time")
@@ -53,7 +52,9 @@ struct QueueTests {
 
     @Test("A31: a delayed message is taken at its time and not before, asleep or awake, over crashes too")
     func delay() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        let two = #"["now","minute"]"#
+        try await inAllWays(expecting: [#"["now"]"#, #"["now"]"#, two, two, #"["now","minute","hour"]"#]) {
+            workflow, _ in
             try await workflow.loop("jobs") { loop in
                 let job = try await loop.next("take", from: \.jobs)
                 try await loop.turn("note") { $0.state.notes.append(job.body) }
@@ -74,13 +75,11 @@ struct QueueTests {
             }
             return seen
         }
-        let two = #"["now","minute"]"#
-        #expect(seen == [#"["now"]"#, #"["now"]"#, two, two, #"["now","minute","hour"]"#])
     }
 
     @Test("A31 A13: a second message with a key changes nothing, whoever sends it, for 24 hours")
     func deduplication() async throws {
-        let (seen, _) = try await inAllWays(Self.later) { node in
+        let (seen, _) = try await labTrial(Self.later).run { node in
             var replies: [ActorReply] = []
             for (body, key) in [("a", "one"), ("b", "one"), ("c", "two"), ("d", "one")] {
                 replies.append(
@@ -106,7 +105,7 @@ struct QueueTests {
 
     @Test("A31 W33: two who wait under one deduplication key get the answer to one message")
     func waitingTwice() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: [#""a 1""#, #""a 1""#]) { workflow, _ in
             try await workflow.loop("asks") { loop in
                 let ask = try await loop.next("take", from: \.asks)
                 let count = try await loop.turn("count") { turn in
@@ -128,12 +127,12 @@ struct QueueTests {
             }
             return seen
         }
-        #expect(seen == [#""a 1""#, #""a 1""#])
     }
 
     @Test("A30: what has waited longer than the queue's retention is dropped, and its sender told, again too")
     func retention() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["queue.message_expired", #""re: young""#, "queue.message_expired"]) {
+            workflow, _ in
             try await workflow.sleep("too long", for: .seconds(90))
             try await workflow.loop("asks") { loop in
                 let ask = try await loop.next("take", from: \.brief)
@@ -158,7 +157,6 @@ struct QueueTests {
             }
             return seen
         }
-        #expect(seen == ["queue.message_expired", #""re: young""#, "queue.message_expired"])
     }
 
     @Test("A15 A31: options out of their range are refused by name")
@@ -207,7 +205,12 @@ struct QueueTests {
         "W34 A30: what its iteration failed to complete comes again after its time, then to the dead letters"
     )
     func redelivery() async throws {
-        let (seen, _) = try await inAllWays(Self.catching) { node in
+        try await inAllWays(
+            expecting: [
+                #""done good""#, #"["bad","good"]"#, #"["bad","good","bad"]"#, #"["bad","good","bad","bad"]"#,
+                "user.bad", "user.bad", #"["bad","good","bad","bad","chore","chore"]"#, "true", "5",
+            ] as [String?], Self.catching
+        ) { node in
             func ask(_ body: String, _ timeout: UInt64?) -> ActorRequest.Operation {
                 .request(queue: "tasks", body: Payload("\"\(body)\""), timeoutMillis: timeout)
             }
@@ -240,16 +243,12 @@ struct QueueTests {
             seen.append("\(found.text.contains(#""queues":{"failures":1}"#))")
             return seen + [try await node.call("lab", "a", "count")]
         }
-        #expect(
-            seen == [
-                #""done good""#, #"["bad","good"]"#, #"["bad","good","bad"]"#, #"["bad","good","bad","bad"]"#,
-                "user.bad", "user.bad", #"["bad","good","bad","bad","chore","chore"]"#, "true", "5",
-            ])
     }
 
     @Test("W34: a run that ends with an error answers with it what it took, or was about to take again")
     func endOfRun() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["user.broken", "user.broken", "true", "failed"] as [String?]) {
+            workflow, _ in
             try await workflow.loop("all") { loop in
                 let task = try await loop.next("take", from: \.tasks)
                 throw ActorError("broken", task.body)
@@ -267,7 +266,6 @@ struct QueueTests {
             }
             return seen + ["\(found.text.contains(#""queues":{"failures":1}"#))", try await node.end()]
         }
-        #expect(seen == ["user.broken", "user.broken", "true", "failed"])
     }
 
     @Test("A30: a dead letter queue that is not there, or takes other bodies, is refused at the start")

@@ -32,20 +32,21 @@ struct RecoveryTests {
 
     @Test("W81: a failed run goes on at the step without attempts left; what was done is not done again")
     func atTheStep() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: Self.recovered + ["pack", "charge", "ship"]) {
+            workflow, log in
             try await workflow.step("pack") { log.note("pack") }
             try await Self.charge("charge", log, &workflow)
             try await workflow.step("ship") { log.note("ship") }
         } _: { node in
             try await recover(node)
         }
-        #expect(seen == Self.recovered + ["pack", "charge", "ship"])
         #expect(effects.filter { $0.name == "charge" }.map(\.attempt) == [1, 2, 3])
     }
 
     @Test("W81: in a join, each failed branch goes on from where it was, and so do those that were cancelled")
     func inBranches() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: Self.recovered + ["bill", "charge", "open", "pack", "ship"]) {
+            workflow, log in
             try await workflow.join(
                 "all", failFast: true,
                 Branch("card") { branch in
@@ -62,12 +63,12 @@ struct RecoveryTests {
             let seen = try await recover(node)
             return Array(seen.prefix(4)) + seen.dropFirst(4).sorted()
         }
-        #expect(seen == Self.recovered + ["bill", "charge", "open", "pack", "ship"])
     }
 
     @Test("W81 W42: a cancelled branch has the message again that it had put back")
     func messagesOfBranches() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["failed", "1", "completed", #"["pen","pen shipped"]"#, "0"]) {
+            workflow, log in
             try await workflow.join(
                 "all", failFast: true,
                 Branch("parcel") { branch in
@@ -88,12 +89,12 @@ struct RecoveryTests {
             let after = try await node.end()
             return [before, queued, after, try await node.notes(), try await node.queued("lab", "a")]
         }
-        #expect(seen == ["failed", "1", "completed", #"["pen","pen shipped"]"#, "0"])
     }
 
     @Test("W81 W40: in an iteration of a loop, and in an attempt whose failure the code has thrown again")
     func inLoops() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: Self.recovered + ["count 0", "count 1", "charge", "count 2"]) {
+            workflow, log in
             _ = try await workflow.loop("rounds", state: 0) { scope, round -> LoopStep<Int> in
                 let number = round
                 try await scope.step("count") { log.note("count \(number)") }
@@ -106,12 +107,11 @@ struct RecoveryTests {
         } _: { node in
             try await recover(node)
         }
-        #expect(seen == Self.recovered + ["count 0", "count 1", "charge", "count 2"])
     }
 
     @Test("W81: what the code has caught stays as it is: a recovered run goes over it and throws again")
     func caught() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["failed", "done", "given up"]) { workflow, log in
             _ = try await workflow.attempt("try") { try await Self.charge("charge", log, &$0) }
             try await workflow.step("apologise") { log.note("apologise") }
             throw Oops("given up")
@@ -121,14 +121,16 @@ struct RecoveryTests {
             let done = try await node.recover()
             return [before, done, try await node.settle("lab", "a").failure]
         }
-        #expect(seen == ["failed", "done", "given up"])
         #expect(effects.map(\.name) == ["charge", "charge", "apologise", "mended"])
     }
 
     @Test("W50 W81: a run whose steps were undone is refused, and one that could not undo them tries again")
     func undone() async throws {
         for isMended in [true, false] {
-            let (seen, effects) = try await inAllWays { workflow, log in
+            let refused = "actor.not_recoverable"
+            let effects = try await inAllWays(expecting: [
+                "failed", isMended ? refused : "done", "failed", refused,
+            ]) { workflow, log in
                 try await workflow.step("reserve") {
                     log.note("reserve")
                 } rollback: {
@@ -144,8 +146,6 @@ struct RecoveryTests {
                 let after = try await node.end()
                 return [before, done, after, try await node.recover()]
             }
-            let refused = "actor.not_recoverable"
-            #expect(seen == ["failed", isMended ? refused : "done", "failed", refused])
             #expect(effects.count { $0.name == "undo" } == (isMended ? 1 : 2))
         }
     }

@@ -31,9 +31,9 @@ struct RefusedRequestTests {
 
     @Test("A15: what is refused as invalid creates no actor, and none of its code runs")
     func createNothing() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let (seen, effects) = try await labTrial { workflow, log in
             try await workflow.step("call") { log.note("outside") }
-        } _: { node in
+        }.run { node in
             var seen: [String] = []
             for (code, operation) in Self.invalid {
                 let found = try await node.refusal("lab", "a", operation)
@@ -86,7 +86,8 @@ struct RefusedRequestTests {
 
     @Test("A31: a run that has ended takes no messages, whoever sends them", arguments: ends)
     func afterTheEnd(status: String, script: @escaping LabActor.Script) async throws {
-        let (seen, _) = try await inAllWays(script) { node in
+        try await inAllWays(expecting: [status, status, "actor.run_ended", "actor.run_ended"], script) {
+            node in
             try await node.create()
             try await node.create("e")
             var seen = [try await node.end(), try await node.end("e")]
@@ -105,12 +106,11 @@ struct RefusedRequestTests {
             }
             return seen
         }
-        #expect(seen == [status, status, "actor.run_ended", "actor.run_ended"])
     }
 
     @Test("A31: the queues of an actor without a workflow hold what is sent")
     func withoutWorkflow() async throws {
-        let (seen, _) = try await inAllWays { _, _ in
+        try await inAllWays(expecting: ["completed", "true"]) { _, _ in
         } _: { node in
             try await node.create()
             var seen = [try await node.end()]
@@ -124,6 +124,5 @@ struct RefusedRequestTests {
             seen.append("\(found.text.contains(#""queues":{"jobs":3}"#))")
             return seen
         }
-        #expect(seen == ["completed", "true"])
     }
 }

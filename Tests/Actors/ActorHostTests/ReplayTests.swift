@@ -11,7 +11,8 @@ import WorkflowTrials
 struct ReplayTests {
     @Test("W1: a name is unique in its scope only, and the record is found by its path")
     func names() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["completed", #"["root","inner 1","outer","inner 1","outer"]"#]) {
+            workflow, log in
             let first = try await workflow.step("same") { () -> String in
                 log.note("root")
                 return "root"
@@ -31,12 +32,11 @@ struct ReplayTests {
             try await node.create()
             return [try await node.end(), try await node.notes()]
         }
-        #expect(seen == ["completed", #"["root","inner 1","outer","inner 1","outer"]"#])
     }
 
     @Test("W2 W3 W5: values come back from the record, also no value, and a replay executes nothing")
     func values() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let (seen, effects) = try await labTrial { workflow, log in
             let number: Int? = try await workflow.step("number") {
                 log.note("number")
                 return 7
@@ -55,7 +55,7 @@ struct ReplayTests {
                 $0.state.notes =
                     ["\(String(describing: number))", "\(String(describing: nothing))"] + list + [job.body]
             }
-        } _: { node in
+        }.run { node in
             try await node.create()
             _ = try await node.end()
             // Three replays more.
@@ -142,7 +142,7 @@ struct ReplayTests {
 
     @Test("W8: now, uuid and random are the same on each replay")
     func chance() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        let (seen, _) = try await labTrial { workflow, _ in
             func signs(_ workflow: inout Workflow<LabActor>) -> String {
                 "\(workflow.now.rawValue) \(workflow.uuid()) \(workflow.uuid()) "
                     + "\(workflow.random(in: 0...999_999)) \(workflow.random())"
@@ -159,7 +159,7 @@ struct ReplayTests {
             // Everything is asked again on each replay, so what is noted must be what was seen the first
             // time.
             try await workflow.turn("note") { $0.state.notes = [before, after, last] }
-        } _: { node in
+        }.run { node in
             try await node.create()
             for number in 0..<4 {
                 if try await node.end() == "completed" { break }
@@ -180,14 +180,14 @@ struct ReplayTests {
 
     @Test("W8: a value that replays differently would be seen: it is compared in every life")
     func sameInEveryLife() async throws {
-        let (_, effects) = try await inAllWays { workflow, log in
+        let (_, effects) = try await labTrial { workflow, log in
             log.note("start \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random())")
             for round in 0..<3 {
                 _ = try await workflow.next("wait \(round)", from: \.jobs)
                 try await workflow.step("step \(round)") {}
                 log.note("\(round) \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random(in: 1...6))")
             }
-        } _: { node in
+        }.run { node in
             try await node.create()
             for round in 0..<3 {
                 _ = try await node.end()

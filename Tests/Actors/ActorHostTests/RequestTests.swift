@@ -17,7 +17,7 @@ struct RequestTests {
 
     @Test("A10: actions change, queries read the latest and leave no record")
     func actionsAndQueries() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(expecting: ["2", "2", "4", "4", "6", "6"], Self.idle) { node in
             var seen: [String] = []
             for _ in 0..<3 {
                 seen.append(try await node.call("lab", "a", "add", "2"))
@@ -25,7 +25,6 @@ struct RequestTests {
             }
             return seen
         }
-        #expect(seen == ["2", "2", "4", "4", "6", "6"])
         try await live(Self.idle) { node in
             _ = try await node.call("lab", "a", "add", "1")
             _ = try await node.end()
@@ -38,7 +37,7 @@ struct RequestTests {
 
     @Test("A13: a request that is repeated changes nothing twice, over crashes, hibernation, and by key, too")
     func repeated() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        let (seen, _) = try await labTrial(Self.idle).run { node in
             let session = SessionID(high: 3, low: 4)
             var seen: [String] = []
             for identity in [
@@ -68,7 +67,12 @@ struct RequestTests {
 
     @Test("A13: what an actor has refused stays refused for a copy of the request that comes later")
     func refusalsStay() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(
+            expecting: [
+                "user.overdrawn", "user.overdrawn", "9", "spent", "spent", "4", "actor.validation_error",
+                "spent",
+            ], Self.idle
+        ) { node in
             let spend = ActorRequest.Operation.action("spend", input: Payload("5"))
             var seen = [try await node.refusal("lab", "a", spend, as: .key("s")) ?? "spent"]
             _ = try await node.call("lab", "a", "add", "9")
@@ -85,16 +89,11 @@ struct RequestTests {
             seen.append(try await node.refusal("lab", "a", good, as: .key("u")) ?? "spent")
             return seen
         }
-        #expect(
-            seen == [
-                "user.overdrawn", "user.overdrawn", "9", "spent", "spent", "4", "actor.validation_error",
-                "spent",
-            ])
     }
 
     @Test("A13: what a session was told of a full queue stays true when there is room; a key asks anew")
     func fullQueueStaysFull() async throws {
-        let seen = try await withoutCrashes { workflow, _ in
+        try await withoutCrashes(expecting: ["queue.full", "queue.full", "queue.full", nil]) { workflow, _ in
             try await workflow.loop("asks") { loop in
                 _ = try await loop.next("take", from: \.asks)
                 _ = try await loop.next("room", from: \.jobs)
@@ -112,12 +111,12 @@ struct RequestTests {
             seen.append(try await node.refusal("lab", "a", send, as: .key("k")))
             return seen
         }
-        #expect(seen == ["queue.full", "queue.full", "queue.full", nil])
     }
 
     @Test("A13: below what the session has acknowledged, a request is refused, never executed again")
     func expired() async throws {
-        let seen = try await withoutCrashes(Self.idle) { node in
+        let half = ["session.expired", "session.expired", nil]
+        try await withoutCrashes(expecting: half + half + ["200"], Self.idle) { node in
             let session = SessionID(high: 3, low: 4)
             for sequence in UInt64(1)...200 {
                 _ = try await node.perform(
@@ -136,14 +135,12 @@ struct RequestTests {
             }
             return seen + [try await node.call("lab", "a", "count")]
         }
-        let half = ["session.expired", "session.expired", nil]
-        #expect(seen == half + half + ["200"])
     }
 
     @Test(
         "A14 A20: an ActorError arrives whole, others without detail, and the next request is not disturbed")
     func errors() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        let (seen, _) = try await labTrial(Self.idle).run { node in
             var seen: [String] = []
             for (action, input) in [("refuse", "1"), ("breakDown", "1"), ("flood", "6"), ("add", #""text""#)]
             {
@@ -179,7 +176,7 @@ struct RequestTests {
 
     @Test("A31 W20: a turn sends as many messages as there are numbers before the next record, or none")
     func messagesOfOneTurn() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(expecting: ["message.too_many", "0", "1024", "2048"], Self.idle) { node in
             var seen: [String] = []
             for amount in ["1025", "1024", "1024"] {
                 do { _ = try await node.call("lab", "a", "pour", amount) } catch let error as ActorError {
@@ -189,12 +186,17 @@ struct RequestTests {
             }
             return seen
         }
-        #expect(seen == ["message.too_many", "0", "1024", "2048"])
     }
 
     @Test("A15 A30: what does not decode, is too large, unknown or too much is refused by its name")
     func refusals() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(
+            expecting: [
+                "actor.validation_error", "message.too_large", nil, "queue.unknown", nil, nil, nil, nil,
+                "queue.full",
+                "actor.action_not_found", "request.malformed",
+            ], Self.idle
+        ) { node in
             var seen: [String?] = []
             func send(_ queue: String, _ body: String) async throws {
                 seen.append(try await node.refusal("lab", "a", .send(queue: queue, body: Payload(body))))
@@ -211,12 +213,6 @@ struct RequestTests {
                     "lab", "a", .request(queue: "jobs", body: Payload(#""x""#), timeoutMillis: 5)))
             return seen
         }
-        #expect(
-            seen == [
-                "actor.validation_error", "message.too_large", nil, "queue.unknown", nil, nil, nil, nil,
-                "queue.full",
-                "actor.action_not_found", "request.malformed",
-            ])
     }
 
     @Test("A15: a wrong field is named")
@@ -235,7 +231,9 @@ struct RequestTests {
 
     @Test("A31: send answers when the message is durable, request when it is completed")
     func sending() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(
+            expecting: [#""re: 0""#, #""re: 1""#, #""re: 2""#, #""re: 3""#, "true"] as [String?], Self.idle
+        ) { node in
             var seen: [String?] = []
             for number in 0..<4 { seen.append(try await node.request("lab", "a", "asks", #""\#(number)""#)) }
             var numbers: [UInt64] = []
@@ -248,7 +246,6 @@ struct RequestTests {
             }
             return seen + ["\(numbers == numbers.sorted() && Set(numbers).count == 3)"]
         }
-        #expect(seen == [#""re: 0""#, #""re: 1""#, #""re: 2""#, #""re: 3""#, "true"])
     }
 
     @Test("A31 A12: many requests at once are each answered with their own reply")
@@ -269,7 +266,7 @@ struct RequestTests {
 
     @Test("A40: events go out after the commit, in order, to the subscribers of that event and actor only")
     func events() async throws {
-        let seen = try await withoutCrashes(Self.idle) { node in
+        try await withoutCrashes(expecting: [1, 1, 2, 2, 3, 3].map { "changed a \($0)" }, Self.idle) { node in
             let heard = Mutex<[String]>([])
             let host = node.host
             for (event, key) in [("changed", "a"), ("changed", "a"), ("other", "a"), ("changed", "b")] {
@@ -290,13 +287,13 @@ struct RequestTests {
             } catch let error as ActorError { #expect(error.code == "unknown") }
             return heard.withLock { $0 }
         }
-        #expect(seen == [1, 1, 2, 2, 3, 3].map { "changed a \($0)" })
     }
 
     @Test(
         "A40: a new subscriber is told the retained events, then the later ones, each once, over crashes too")
     func retainedEvents() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        let last = ["3", "4", "5"]
+        try await inAllWays(expecting: [[], last, [], last, last + ["6"], [], ["9"]], Self.idle) { node in
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             func hear(_ event: String, _ body: () async throws -> Void) async throws -> [String] {
                 let heard = Mutex<[String]>([])
@@ -333,13 +330,11 @@ struct RequestTests {
             seen.append(try await hear("kept") {})
             return seen
         }
-        let last = ["3", "4", "5"]
-        #expect(seen == [[], last, [], last, last + ["6"], [], ["9"]])
     }
 
     @Test("W6 W80: the history of an ended run stays readable when the actor is awake again")
     func historyOfTheEnded() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["completed", "true", "true", "true"]) { workflow, _ in
             try await workflow.step("only") {}
         } _: { node in
             try await node.create()
@@ -351,7 +346,6 @@ struct RequestTests {
             }
             return seen + ["\(try await node.history("lab", "a").contains("only"))"]
         }
-        #expect(seen == ["completed", "true", "true", "true"])
     }
 
     @Test("W7 W33: a request to a stalled run waits, and is answered when the run goes on")

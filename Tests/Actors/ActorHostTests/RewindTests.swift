@@ -18,7 +18,12 @@ struct RewindTests {
 
     @Test("W81: what comes after a step is done once more, and under new idempotency keys")
     func toAStep() async throws {
-        let (seen, effects) = try await inAllWays(Self.order) { node in
+        let effects = try await inAllWays(
+            expecting: [
+                "completed", "nothing to do", "done", "completed", "done", "completed",
+                "actor.not_recoverable", "3",
+            ], Self.order
+        ) { node in
             try await node.create()
             var seen = [try await node.end()]
             seen.append(try await node.steer("lab", "a", .rewind(step: "charge", isPreview: true)))
@@ -29,11 +34,6 @@ struct RewindTests {
             seen.append(try await node.steer("lab", "a", .rewind(step: "refund")))
             return seen + [try await node.call("lab", "a", "count")]
         }
-        #expect(
-            seen == [
-                "completed", "nothing to do", "done", "completed", "done", "completed",
-                "actor.not_recoverable", "3",
-            ])
         #expect(effects.filter { $0.name == "charge" }.count == 2)
         #expect(Set(effects.filter { $0.name == "charge" }.map(\.idempotencyKey)).count == 2)
         #expect(Set(effects.filter { $0.name == "ship" }.map(\.idempotencyKey)).count == 3)
@@ -41,7 +41,7 @@ struct RewindTests {
 
     @Test("W81: a run that is under way goes back at once, and what it waited for is over")
     func underWay() async throws {
-        let (seen, effects) = try await inAllWays(Self.order) { node in
+        let effects = try await inAllWays(expecting: ["done", "completed", "2"], Self.order) { node in
             try await node.create()
             try await node.until("the run sleeps") {
                 try await node.describe("lab", "a").status == "sleeping"
@@ -49,7 +49,6 @@ struct RewindTests {
             let done = try await node.steer("lab", "a", .rewind(step: "charge"))
             return [done, try await node.end(), try await node.call("lab", "a", "count")]
         }
-        #expect(seen == ["done", "completed", "2"])
         #expect(Set(effects.map(\.name)) == ["charge", "ship"])
     }
 
@@ -62,7 +61,12 @@ struct RewindTests {
                 try await loop.turn("done") { $0.state.notes.append(job.body) }
             }
         }
-        let (seen, _) = try await inAllWays(worker) { node in
+        try await inAllWays(
+            expecting: [
+                "done", "waiting", #"["one","two","two"]"#, "done", "waiting",
+                #"["one","two","two","one","two"]"#, "0",
+            ], worker
+        ) { node in
             for job in ["one", "two"] {
                 try await node.send("lab", "a", "jobs", "\"\(job)\"")
                 _ = try await node.end()
@@ -74,16 +78,13 @@ struct RewindTests {
             seen.append(try await node.end())
             return seen + [try await node.notes(), try await node.queued("lab", "a")]
         }
-        #expect(
-            seen == [
-                "done", "waiting", #"["one","two","two"]"#, "done", "waiting",
-                #"["one","two","two","one","two"]"#, "0",
-            ])
     }
 
     @Test("W41 W81: in a join, the other branches keep what they have; a decided race goes back as a whole")
     func inBranches() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: [
+            "completed", "actor.not_recoverable", "done", "completed", "done", "completed",
+        ]) { workflow, log in
             try await workflow.join(
                 "all",
                 Branch("card") { try await $0.step("charge") { log.note("charge") } },
@@ -110,7 +111,6 @@ struct RewindTests {
             seen.append(try await node.steer("lab", "a", .rewind(step: "all/parcel/ship")))
             return seen + [try await node.end()]
         }
-        #expect(seen == ["completed", "actor.not_recoverable", "done", "completed", "done", "completed"])
         let counts = ["charge", "pack", "ship", "try"].map { name -> Int in
             Set(effects.filter { $0.name == name }.map(\.idempotencyKey)).count
         }
@@ -119,7 +119,8 @@ struct RewindTests {
 
     @Test("W50 W81: what was undone is not gone on from; behind the first undone step the run goes back")
     func undone() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        let expected = ["failed", "actor.not_recoverable", "done", "completed"]
+        try await inAllWays(expecting: expected) { workflow, log in
             try await workflow.step("look") { log.note("look") }
             try await workflow.step("reserve") {
                 log.note("reserve")
@@ -138,8 +139,6 @@ struct RewindTests {
             seen.append(try await node.steer("lab", "a", .rewind(step: "reserve")))
             return seen + [try await node.end()]
         }
-        let expected = ["failed", "actor.not_recoverable", "done", "completed"]
-        #expect(seen == expected)
     }
 
     // MARK: Beginning anew
@@ -155,7 +154,12 @@ struct RewindTests {
             try await workflow.sleep("long", for: .days(1))
             try await job.complete("ok")
         }
-        let (seen, effects) = try await inAllWays(script) { node in
+        let effects = try await inAllWays(
+            expecting: [
+                "actor.validation_error", "done", "completed", #"["1 job","2 job"]"#, "done", "waiting",
+                "kept",
+            ], script
+        ) { node in
             try await node.create("lab", "a", input: #"{"start":1}"#)
             try await node.send("lab", "a", "asks", #""job""#)
             try await node.until("the run sleeps") {
@@ -171,11 +175,6 @@ struct RewindTests {
             seen.append(previous.contains(#""path":"long""#) ? "kept" : previous)
             return seen
         }
-        #expect(
-            seen == [
-                "actor.validation_error", "done", "completed", #"["1 job","2 job"]"#, "done", "waiting",
-                "kept",
-            ])
         #expect(Set(effects.map(\.name)) == ["begin 1", "begin 2"])
         #expect(Set(effects.map(\.idempotencyKey)).count == 3)
     }

@@ -18,7 +18,9 @@ struct RollbackTests {
     @Test(
         "W50 W51 W53: the completed steps since the checkpoint, the last one first; then the run has failed")
     func order() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: [
+            "failed", "no stock", "failed", "before", "reserve", "charge r-1", "refund 42", "release r-1",
+        ]) { workflow, log in
             try await workflow.step("before") {
                 log.note("before")
             } rollback: {
@@ -44,17 +46,18 @@ struct RollbackTests {
         } _: { node in
             try await outcome(node)
         }
-        #expect(
-            seen == [
-                "failed", "no stock", "failed", "before", "reserve", "charge r-1", "refund 42", "release r-1",
-            ])
         #expect(effects.allSatisfy { $0.idempotencyKey.count == 32 })
         #expect(Set(effects.map(\.idempotencyKey)).count == effects.count, "each is a step of its own")
     }
 
     @Test("W51: wherever they were: in joins, won races, their losers, ended loops and earlier iterations")
     func everywhere() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        let made = [
+            "root", "a", "b", "loser", "winner", "ended x", "ended xx", "ended xxx", "open 7", "open 8",
+        ]
+        try await inAllWays(
+            expecting: ["failed", "nine", "failed"] + made + made.reversed().map { "undo \($0)" }
+        ) { workflow, log in
             @Sendable func make(_ name: String, _ scope: inout Workflow<LabActor>) async throws {
                 try await scope.step(name) {
                     log.note(name)
@@ -92,15 +95,12 @@ struct RollbackTests {
         } _: { node in
             try await outcome(node)
         }
-        let made = [
-            "root", "a", "b", "loser", "winner", "ended x", "ended xx", "ended xxx", "open 7", "open 8",
-        ]
-        #expect(seen == ["failed", "nine", "failed"] + made + made.reversed().map { "undo \($0)" })
     }
 
     @Test("W52 W53: what cannot be undone is recorded as failed, and the older ones follow")
     func exhausted() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["failed", "end", "failed", "try", "undo first", "true"]) {
+            workflow, log in
             try await workflow.step("first") {
             } rollback: {
                 log.note("undo first")
@@ -116,12 +116,11 @@ struct RollbackTests {
             let history = try await node.history("lab", "a")
             return outcome + ["\(history.contains("the shop is closed"))"]
         }
-        #expect(seen == ["failed", "end", "failed", "try", "undo first", "true"])
     }
 
     @Test("W54: a failed step is not undone, unless it says so")
     func failedSteps() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["failed", "undo partly"]) { workflow, log in
             do {
                 try await workflow.step("plain") {
                     throw Unretryable("no")
@@ -138,13 +137,14 @@ struct RollbackTests {
             // How often it was tried depends on the crash.
             Array(try await outcome(node).dropFirst(2))
         }
-        #expect(seen == ["failed", "undo partly"])
     }
 
     @Test("W18 W51: a step whose commit turn throws has happened, and is undone with its result")
     func uncommitted() async throws {
         for isCaught in [false, true] {
-            let (seen, _) = try await inAllWays { workflow, log in
+            let notes = isCaught ? #"["no such order"]"# : "[]"
+            try await inAllWays(expecting: ["failed", "charge", "refund 42", "release", notes]) {
+                workflow, log in
                 try await workflow.step("reserve") {
                 } rollback: {
                     log.note("release")
@@ -173,14 +173,12 @@ struct RollbackTests {
                 let refunds = try await outcome(node).dropFirst(2)
                 return Array(refunds) + [try await node.notes()]
             }
-            let notes = isCaught ? #"["no such order"]"# : "[]"
-            #expect(seen == ["failed", "charge", "refund 42", "release", notes])
         }
     }
 
     @Test("W44: a part may fail as a value, and undo first what it did; the rest stays undoable")
     func attempts() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        let (seen, _) = try await labTrial { workflow, log in
             try await workflow.step("outer") {
             } rollback: {
                 log.note("undo outer")
@@ -207,7 +205,7 @@ struct RollbackTests {
             try await workflow.turn("note") { $0.state.notes = failure.branches.map(\.name) }
             _ = try await workflow.attempt("empty") { _ in 1 }
             try await workflow.step("last") { throw Unretryable("over") }
-        } _: { node in
+        }.run { node in
             try await outcome(node) + [try await node.notes()]
         }
         #expect(
@@ -217,7 +215,9 @@ struct RollbackTests {
     /// The checkout, as it is announced.
     @Test("W50 W40: in a loop over messages, a checkpoint in each iteration keeps earlier orders")
     func checkout() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: [
+            "reserve a", "charge a", "reserve b", "charge b", "reserve c", "release c", #"["a","b"]"#,
+        ]) { workflow, log in
             try await workflow.loop("checkout-loop") { loop in
                 let order = try await loop.next("wait-order", from: \.jobs)
                 try await loop.rollbackCheckpoint("checkout-checkpoint")
@@ -241,10 +241,6 @@ struct RollbackTests {
             try await node.until("the end") { try await node.describe("lab", "a").status == "failed" }
             return node.effects.distinctNames + [try await node.notes()]
         }
-        #expect(
-            seen == [
-                "reserve a", "charge a", "reserve b", "charge b", "reserve c", "release c", #"["a","b"]"#,
-            ])
     }
 
     @Test("W7 W51: code that does not say any more how to undo stalls the run until it does")
@@ -282,7 +278,7 @@ struct RollbackTests {
 
     @Test("W51: a loser's effects are undone also if the winner came first after a crash")
     func losersBehindWinners() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["make", "undo"]) { workflow, log in
             _ = try await workflow.race(
                 "r", Branch("quick") { branch in try await branch.next("take", from: \.numbers).body },
                 Branch("slow") { branch in
@@ -302,12 +298,11 @@ struct RollbackTests {
             try await node.until("the end") { try await node.describe("lab", "a").status == "failed" }
             return node.effects.distinctNames
         }
-        #expect(seen == ["make", "undo"])
     }
 
     @Test("W8 W7: a part that fails at once, and times in it, are the same on each replay")
     func replays() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["completed", "1", #"["true"]"#]) { workflow, _ in
             do { _ = try await workflow.attempt("parse") { _ in throw Oops("bad") } } catch is Oops {}
             do { try await workflow.loop("loop") { _ in throw Oops("bad") } } catch is Oops {}
             let isLater = try await workflow.attempt("times") { scope in
@@ -327,7 +322,6 @@ struct RollbackTests {
             try await node.send("lab", "a", "jobs", #""go""#)
             return [try await node.end(), try await node.call("lab", "a", "count"), try await node.notes()]
         }
-        #expect(seen == ["completed", "1", #"["true"]"#])
     }
 
     @Test(

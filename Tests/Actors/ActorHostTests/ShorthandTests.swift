@@ -8,7 +8,7 @@ import WorkflowTrials
 struct ShorthandTests {
     @Test("A step's effect is told which attempt it is; branches and loops need no result and no state")
     func workflows() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["completed", #"["32 3"]"#]) { workflow, log in
             let key = try await workflow.step("charge") { attempt in
                 log.note("charge")
                 if attempt.number == 1 { throw Oops("again") }
@@ -29,7 +29,6 @@ struct ShorthandTests {
             try await node.create()
             return [try await node.end(), try await node.notes()]
         }
-        #expect(seen == ["completed", #"["32 3"]"#])
         #expect(Set(effects.map(\.name)) == ["charge", "a", "b"])
     }
 

@@ -61,14 +61,14 @@ struct StepTests {
     private func attemptTimes(
         _ policy: RetryPolicy, effect: @escaping @Sendable (Int) throws -> Void
     ) async throws -> [Int] {
-        try await withoutCrashes { workflow, log in
+        try await labTrial { workflow, log in
             do {
                 try await workflow.step("work", retry: policy, retryIf: { "\($0)" != "final" }) {
                     log.note("work")
                     try effect(StepAttempt.current?.number ?? 0)
                 }
             } catch is StepFailure {}
-        } _: { node in
+        }.runWithoutCrashes { node in
             var times: [Int] = []
             try await node.create()
             var elapsed = 0
@@ -145,7 +145,8 @@ struct StepTests {
 
     @Test("W13: the count of attempts survives crashes between them")
     func attemptsSurvive() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: ["completed", #"["5","work","false"]"#]) {
+            workflow, log in
             do {
                 try await workflow.step("work", retry: .upTo(4)) {
                     log.note("work \(StepAttempt.current?.number ?? 0)")
@@ -161,13 +162,17 @@ struct StepTests {
             try await node.create()
             return [try await node.end(), try await node.notes()]
         }
-        #expect(seen == ["completed", #"["5","work","false"]"#])
         #expect(effects.map(\.attempt) == [1, 2, 3, 4, 5])
     }
 
     @Test("W16 W17: the terminal failure is recorded with its history and thrown alike on each replay")
     func terminalFailure() async throws {
-        let seen = try await withoutCrashes { workflow, log in
+        try await withoutCrashes(expecting: [
+            "completed",
+            #"["card","Oops","declined 3","3","Oops: declined 1","Oops: declined 2","Oops: declined 3","#
+                + #""Unretryable","no such card","1","#
+                + #""step \"hopeless\" failed after 1 attempt: no such card"]"#,
+        ]) { workflow, log in
             var seen: [String] = []
             do {
                 _ = try await workflow.step("card", retry: .upTo(2)) { () -> Int in
@@ -199,18 +204,13 @@ struct StepTests {
             #expect(node.effects.entries.filter { $0.name == "hopeless" }.count == 1)
             return [status, try await node.notes()]
         }
-        #expect(
-            seen == [
-                "completed",
-                #"["card","Oops","declined 3","3","Oops: declined 1","Oops: declined 2","Oops: declined 3","#
-                    + #""Unretryable","no such card","1","#
-                    + #""step \"hopeless\" failed after 1 attempt: no such card"]"#,
-            ])
     }
 
     @Test("W16 W17: a step that failed for good is not tried again in any later life")
     func failedForGood() async throws {
-        let (seen, effects) = try await inAllWays { workflow, log in
+        let effects = try await inAllWays(expecting: [
+            "completed", "3", "hopeless 0", "hopeless 1", "hopeless 2",
+        ]) { workflow, log in
             for number in 0..<3 {
                 do {
                     try await workflow.step("hopeless \(number)", retry: .forever) {
@@ -226,13 +226,14 @@ struct StepTests {
             return [try await node.end(), try await node.call("lab", "a", "count")]
                 + node.effects.distinctNames
         }
-        #expect(seen == ["completed", "3", "hopeless 0", "hopeless 1", "hopeless 2"])
         #expect(effects.count == 3)
     }
 
     @Test("W18: the commit turn runs once, together with the record; one that throws fails the step")
     func commitTurns() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: [
+            "completed", "6", #"["Oops","commit refused","paid 1","paid 2","paid 3"]"#,
+        ]) { workflow, log in
             for number in 1...3 {
                 _ = try await workflow.step("pay \(number)") {
                     log.note("pay")
@@ -261,12 +262,16 @@ struct StepTests {
             try await node.create()
             return [try await node.end(), try await node.call("lab", "a", "count"), try await node.notes()]
         }
-        #expect(seen == ["completed", "6", #"["Oops","commit refused","paid 1","paid 2","paid 3"]"#])
     }
 
     @Test("W14 W15 W80: a running attempt is seen running; its time ends it, cancelled or not")
     func timeouts() async throws {
-        let seen = try await withoutCrashes { workflow, log in
+        let running = ["running", "still"]
+        try await withoutCrashes(
+            expecting: running + running + running + [
+                "running", #"["terminal TimedOut true 1","again TimedOut true 2"]"#,
+            ]
+        ) { workflow, log in
             for (name, again) in [("terminal", false), ("again", true)] {
                 do {
                     var policy = RetryPolicy.upTo(1)
@@ -317,16 +322,11 @@ struct StepTests {
             try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
             return seen + [try await node.notes()]
         }
-        let running = ["running", "still"]
-        #expect(
-            seen == running + running + running + [
-                "running", #"["terminal TimedOut true 1","again TimedOut true 2"]"#,
-            ])
     }
 
     @Test("W15: a body that ignores its cancellation holds nobody back, and its late result is dropped")
     func deafBody() async throws {
-        let seen = try await withoutCrashes { workflow, log in
+        try await withoutCrashes(expecting: [#"["true"]"#, "completed", "0"]) { workflow, log in
             do {
                 try await workflow.step("deaf", retry: .upTo(3), timeout: .seconds(5)) {
                     log.note("begin")
@@ -348,6 +348,5 @@ struct StepTests {
             try await node.send("lab", "a", "jobs", #""go""#)
             return [try await node.notes(), try await node.end(), try await node.call("lab", "a", "count")]
         }
-        #expect(seen == [#"["true"]"#, "completed", "0"])
     }
 }

@@ -38,19 +38,20 @@ struct TombstoneTests {
         let one = [
             "destroyed", "destroyed", "actor.not_found", "actor.not_found", "destroyed", "destroyed", "7",
         ]
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(expecting: one + one, Self.idle) { node in
             try await script(node) { node.crash() }
         }
-        #expect(seen == one + one)
-        let orderly = try await withoutCrashes(Self.idle) { node in
+        try await withoutCrashes(expecting: one + one, Self.idle) { node in
             try await script(node) { try await node.restart() }
         }
-        #expect(orderly == one + one)
     }
 
     @Test("A13: an action whose turn destroyed its actor is repeated, and does not create it anew")
     func actionAgain() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        try await inAllWays(
+            expecting: ["4", "null", "4", "null", "4", "null", "null", "7", "actor.not_found"] as [String?],
+            Self.idle
+        ) { node in
             let add = ActorRequest.Operation.action("add", input: Payload("4"))
             let end = ActorRequest.Operation.action("end", input: .null)
             let first = RequestIdentity.session(Self.session, sequence: 1, acknowledged: 0)
@@ -70,12 +71,12 @@ struct TombstoneTests {
             }
             return outputs + [gone]
         }
-        #expect(seen == ["4", "null", "4", "null", "4", "null", "null", "7", "actor.not_found"])
     }
 
     @Test("A13: a creation or a waiting request of a destroyed actor is repeated, and told that it is gone")
     func creationAgain() async throws {
-        let (seen, _) = try await inAllWays(Self.idle) { node in
+        let gone: [String?] = Array(repeating: "actor.destroyed", count: 4)
+        try await inAllWays(expecting: gone + [nil], Self.idle) { node in
             let ask = ActorRequest.Operation.request(
                 queue: "asks", body: Payload(#""x""#), timeoutMillis: 0)
             _ = try await node.perform("lab", "a", .create(input: nil), as: .key("made"))
@@ -89,8 +90,6 @@ struct TombstoneTests {
             }
             return seen + [try await node.refusal("lab", "a", .create(input: nil), as: .key("new"))]
         }
-        let gone: [String?] = Array(repeating: "actor.destroyed", count: 4)
-        #expect(seen == gone + [nil])
     }
 
     @Test("A13 A2: the memory is listed nowhere and ends after 24 hours; without one nothing is left")

@@ -12,7 +12,8 @@ import WorkflowTrials
 struct WaitTests {
     @Test("W20: a turn that throws changes nothing, is recorded, and is thrown alike on each replay")
     func throwingTurn() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(expecting: ["waiting", "completed", #"["Oops: half way","1"]"#, "true"]) {
+            workflow, log in
             var failure = ""
             do {
                 try await workflow.turn("bad") { turn in
@@ -39,12 +40,11 @@ struct WaitTests {
             #expect(Set(node.effects.entries.map(\.name)) == ["Oops: half way"])
             return [first, try await node.end(), try await node.notes(), "\(history)"]
         }
-        #expect(seen == ["waiting", "completed", #"["Oops: half way","1"]"#, "true"])
     }
 
     @Test("W21: turns of the workflow and of actions are serial, and all of them count")
     func serialTurns() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["completed", "55"]) { workflow, _ in
             for number in 0..<5 {
                 try await workflow.turn("add \(number)") { turn in
                     let before = turn.state.count
@@ -59,13 +59,12 @@ struct WaitTests {
             }
             return [try await node.end(), try await node.call("lab", "a", "count")]
         }
-        #expect(seen == ["completed", "55"])
     }
 
     @Test(
         "W30: never early, a past deadline passes at once, a year and 300,000 years are lengths like others")
     func sleeping() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: ["[]", #"["true","false"]"#, "true"]) { workflow, _ in
             let start = workflow.now
             try await workflow.sleep("past", until: Timestamp(rawValue: 1))
             try await workflow.sleep("nothing", for: .zero)
@@ -89,7 +88,6 @@ struct WaitTests {
             let history = try await node.history("lab", "a").contains("ages")
             return [before, try await node.notes(), "\(history)"]
         }
-        #expect(seen == ["[]", #"["true","false"]"#, "true"])
     }
 
     @Test("W30: the deadline is that of the first visit, not of a later life")
@@ -113,7 +111,9 @@ struct WaitTests {
 
     @Test("W31 W32: two queues in order of arrival, batches, and nil after the time")
     func queues() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(expecting: [
+            "queue.full", "completed", #"["job a","job b","number 1","job c","d+e","f","nil 0","g"]"#,
+        ]) { workflow, _ in
             _ = try await workflow.next("begin", from: \.asks)
             var seen: [String] = []
             for number in 0..<4 {
@@ -153,15 +153,16 @@ struct WaitTests {
             try await node.send("lab", "a", "jobs", #""g""#)
             return [full, try await node.end(), try await node.notes()]
         }
-        #expect(
-            seen == [
-                "queue.full", "completed", #"["job a","job b","number 1","job c","d+e","f","nil 0","g"]"#,
-            ])
     }
 
     @Test("W33: completed once, by `complete` or in a turn; the second time is an error, live and on replay")
     func completedOnce() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        try await inAllWays(
+            expecting: [
+                #""one""#, #""turn 1""#, #""after the error""#, "1", "completed",
+                #"["MessageAlreadyCompleted","MessageAlreadyCompleted","refused","thrown","turn 1"]"#,
+            ] as [String?]
+        ) { workflow, log in
             var seen: [String] = []
             let first = try await workflow.next("first", from: \.asks)
             try await first.complete("one")
@@ -204,18 +205,14 @@ struct WaitTests {
             #expect(Set(node.effects.entries.map(\.name)).count == 1)
             return seen
         }
-        #expect(
-            seen == [
-                #""one""#, #""turn 1""#, #""after the error""#, "1", "completed",
-                #"["MessageAlreadyCompleted","MessageAlreadyCompleted","refused","thrown","turn 1"]"#,
-            ])
     }
 
     @Test(
         "W33: asking again with the same identity gets the same answer, after a crash and hibernation"
     )
     func askingAgain() async throws {
-        let (seen, _) = try await inAllWays { workflow, log in
+        let (one, two) = (#""x is 1""#, #""x is 2""#)
+        try await inAllWays(expecting: [one, one, one, two, two, two, "2"]) { workflow, log in
             try await workflow.loop("asks") { loop in
                 let ask = try await loop.next("take", from: \.asks)
                 log.note("took \(ask.body)")
@@ -243,8 +240,6 @@ struct WaitTests {
             }
             return seen + [try await node.call("lab", "a", "count")]
         }
-        let (one, two) = (#""x is 1""#, #""x is 2""#)
-        #expect(seen == [one, one, one, two, two, two, "2"])
     }
 
     @Test("W33: a request whose time is over is answered so, and gets its answer by asking again")
@@ -305,7 +300,12 @@ struct WaitTests {
         "W34: who waits for a message that the failing run took is told, at once and when asking again"
     )
     func takenAndFailed() async throws {
-        let (seen, _) = try await inAllWays { workflow, _ in
+        try await inAllWays(
+            expecting: [
+                "internal.internal_error", "internal.internal_error", "internal.internal_error",
+                "actor.run_ended", "failed",
+            ] as [String?]
+        ) { workflow, _ in
             let ask = try await workflow.next("take", from: \.asks)
             try await workflow.step("fails", retry: .never) { throw Oops(ask.body) }
         } _: { node in
@@ -319,10 +319,5 @@ struct WaitTests {
             seen.append(try await node.refusal("lab", "a", ask, as: .key("other")))
             return seen + [try await node.end()]
         }
-        #expect(
-            seen == [
-                "internal.internal_error", "internal.internal_error", "internal.internal_error",
-                "actor.run_ended", "failed",
-            ])
     }
 }
