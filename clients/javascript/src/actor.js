@@ -53,6 +53,34 @@ export class Actor {
   }
 
   /**
+   * Calls an action that returns a stream.
+   * @param {string} action
+   * @param {unknown} [input]
+   * @param {import("../types/index.js").StreamOptions} [options]
+   */
+  callStream(action, input, options = {}) {
+    checkPosition(options.after)
+    const json = text("action", action) + payload("input", input)
+    return this.#client.stream(this.#address, { type: "call", json }, options)
+  }
+
+  /**
+   * Reads the events of a durable stream, up to and including its `end` event.
+   * @param {string} name
+   * @param {import("../types/index.js").ReadStreamOptions} options
+   */
+  readStream(name, { from, wait, signal, timeoutMs = Infinity } = {}) {
+    if (!isText(name)) throw new TypeError("the stream name must be a string")
+    const json = text("action", "apus:stream") + payload("input", { name, from, wait })
+    return this.#client.stream(this.#address, { type: "call", json, isReading: true }, { signal, timeoutMs })
+  }
+
+  /** Opens the conversation of an actor that runs an agent. */
+  openChat() {
+    return this.#client.chat(new Actor(this.#address, this.#client))
+  }
+
+  /**
    * Makes the actor if it is absent.
    * @param {unknown} [input] used only then
    * @param {Limits} [limits]
@@ -254,6 +282,12 @@ function checkPayload(json) {
   if (json.length * 3 <= payloadBytesMax || byteCount(json) <= payloadBytesMax) return
   throw new ApusError("message", "too_large", `the value exceeds the limit of ${payloadBytesMax} bytes`,
     { limit: String(payloadBytesMax) })
+}
+
+/** @param {unknown} position */
+function checkPosition(position) {
+  if (position === undefined || typeof position === "string" && /^[ -~]{1,256}$/.test(position)) return
+  throw new TypeError("after must be the position of a stream: 1 to 256 printable ASCII characters")
 }
 
 /** @param {string} name @param {unknown} value */

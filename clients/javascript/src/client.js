@@ -1,5 +1,6 @@
 import { Actor } from "./actor.js"
 import { Address } from "./address.js"
+import { Chat } from "./chat.js"
 import { Clock } from "./clock.js"
 import { Connections } from "./connections.js"
 import { Dispatcher } from "./dispatcher.js"
@@ -7,6 +8,7 @@ import { ApusError, clientError, tell } from "./errors.js"
 import { nodeURLs } from "./node-urls.js"
 import { Observation } from "./observation.js"
 import { watchPage } from "./page.js"
+import { ReplyStream } from "./reply-stream.js"
 import { Session } from "./session.js"
 import { settings } from "./settings.js"
 
@@ -122,9 +124,7 @@ export class Client {
    * @returns {Promise<any>} the frame of the reply
    */
   async request(address, operation, { timeoutMs = this.timeoutMs, signal } = {}) {
-    if (!(timeoutMs >= 0)) throw new TypeError("timeoutMs must be a non-negative number or Infinity")
-    this.#begin()
-    if (this.#status === "denied") throw this.error
+    this.#beginRequest(timeoutMs)
     try {
       const reply = await this.#dispatcher.request(address, operation, { timeoutMs, signal })
       // Who follows the actor sees at once what was done here.
@@ -136,6 +136,25 @@ export class Client {
       if (error instanceof ApusError) /** @type {any} */ (Error).captureStackTrace?.(error)
       throw error
     }
+  }
+
+  /**
+   * For `Actor`.
+   * @param {Address} address
+   * @param {import("./exchange.js").Operation} operation
+   * @param {import("../types/index.js").StreamOptions} options
+   * @returns {ReplyStream<any>}
+   */
+  stream(address, operation, { timeoutMs = this.timeoutMs, signal, after } = {}) {
+    return new ReplyStream((cancellation, caller) => {
+      this.#beginRequest(timeoutMs)
+      return this.#dispatcher.stream(address, operation, { timeoutMs, signal: cancellation, after }, caller)
+    }, { signal, after })
+  }
+
+  /** For `Actor`. @param {Actor} actor */
+  chat(actor) {
+    return new Chat(actor, this, this.#world.clock)
   }
 
   /**
@@ -174,6 +193,13 @@ export class Client {
       if (known.isWanted || this.#observations.get(address.json) !== known) return
       this.#observations.delete(address.json)
     }
+  }
+
+  /** @param {number} timeoutMs */
+  #beginRequest(timeoutMs) {
+    if (!(timeoutMs >= 0)) throw new TypeError("timeoutMs must be a non-negative number or Infinity")
+    this.#begin()
+    if (this.#status === "denied") throw this.error
   }
 
   #begin() {

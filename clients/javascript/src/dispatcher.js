@@ -1,6 +1,7 @@
 import { backoff } from "./clock.js"
 import { ApusError, clientError, tell } from "./errors.js"
 import { Request, Subscription } from "./exchange.js"
+import { StreamRequest, interrupted } from "./reply-stream.js"
 
 /** @typedef {import("./exchange.js").Exchange} Exchange */
 /** @typedef {import("./link.js").Link} Link */
@@ -44,29 +45,47 @@ export class Dispatcher {
    * @param {{ timeoutMs: number, signal?: AbortSignal }} limits
    * @returns {Promise<any>} the frame of the reply
    */
-  request(address, operation, { timeoutMs, signal }) {
-    return new Promise((resolve, reject) => {
-      if (signal?.aborted) throw signal.reason
-      const { clock, settings } = this.#world
-      if (this.#all.size >= settings.requestsMax) {
-        throw clientError("busy", `too many requests and subscriptions (limit: ${settings.requestsMax})`)
-      }
-      const request = new Request(this.#session.takeID(), address, operation, { resolve, reject })
-      if (!request.isReading) request.sequence = this.#session.take()
-      // What is longer than the greatest number of a frame is for ever.
-      if (timeoutMs < Number.MAX_SAFE_INTEGER) {
-        request.deadline = clock.now() + timeoutMs
-        request.ties.push(clock.after(timeoutMs, () => this.#giveUp(request, clientError("timed_out",
-          "the request timed out; it may have been executed"))))
-      }
-      if (signal) {
-        const abort = () => this.#giveUp(request, signal.reason)
-        signal.addEventListener("abort", abort)
-        request.ties.push(() => signal.removeEventListener("abort", abort))
-      }
-      this.#all.add(request)
-      this.#place(request)
-    })
+  request(address, operation, limits) {
+    return new Promise((resolve, reject) =>
+      this.#submit(new Request(this.#session.takeID(), address, operation, { resolve, reject }), limits))
+  }
+
+  /**
+   * Sends a call that returns a stream.
+   * @param {import("./address.js").Address} address
+   * @param {import("./exchange.js").Operation} operation
+   * @param {{ timeoutMs: number, signal: AbortSignal, after?: string }} options
+   * @param {{ resolve: (reply: any) => void, reject: (error: unknown) => void }} caller
+   */
+  stream(address, operation, { after, ...limits }, caller) {
+    const options = { window: this.#world.settings.streamWindow, after }
+    const request = new StreamRequest(this.#session.takeID(), address, operation, caller, options)
+    this.#submit(request, limits)
+    return request
+  }
+
+  /** @param {Request} request @param {{ timeoutMs: number, signal?: AbortSignal }} limits */
+  #submit(request, { timeoutMs, signal }) {
+    if (signal?.aborted) throw signal.reason
+    const { clock, settings } = this.#world
+    if (this.#all.size >= settings.requestsMax) {
+      throw clientError("busy", `too many requests and subscriptions (limit: ${settings.requestsMax})`)
+    }
+    if (!request.isReading) request.sequence = this.#session.take()
+    // A timeout that a frame cannot represent is unlimited.
+    if (timeoutMs < Number.MAX_SAFE_INTEGER) {
+      request.deadline = clock.now() + timeoutMs
+      request.cancelTimeout = clock.after(timeoutMs, () => this.#giveUp(request, clientError("timed_out",
+        "the request timed out; it may have been executed")))
+      request.ties.push(request.cancelTimeout)
+    }
+    if (signal) {
+      const abort = () => this.#giveUp(request, signal.reason)
+      signal.addEventListener("abort", abort)
+      request.ties.push(() => signal.removeEventListener("abort", abort))
+    }
+    this.#all.add(request)
+    this.#place(request)
   }
 
   /**
@@ -138,6 +157,7 @@ export class Dispatcher {
   /** Sends what is under way nowhere to where it belongs, or to whom there is. @param {Exchange} exchange */
   #place(exchange) {
     const { clock, settings } = this.#world
+    if (exchange instanceof StreamRequest && !exchange.canResume) return this.#fail(exchange, interrupted())
     const isPatient = exchange instanceof Request && exchange.isPatient
     if (isPatient && this.#patient >= settings.waitsMax) return void this.#queued.add(exchange)
     // Once it was sent on often enough, whoever takes it passes it on.
@@ -148,6 +168,8 @@ export class Dispatcher {
       return this.#connections.seek()
     }
     const { link } = choice
+    // Values of an earlier attempt may still arrive on this connection.
+    if (exchange instanceof StreamRequest && exchange.isOpen) exchange.id = this.#session.takeID()
     exchange.link = link
     link.exchanges.set(exchange.id, exchange)
     link.usedAt = clock.now()
@@ -156,6 +178,7 @@ export class Dispatcher {
       const epoch = follows ? choice.epoch : undefined
       link.send(exchange.frame({ acknowledged: this.#session.acknowledged, epoch, now: clock.now() }))
       // Silence means something from now on.
+      exchange.isAwaited = true
       if (++link.requests === 1) link.watch()
       exchange.sentAt = clock.now()
       this.#cancelSlowCheck ??= clock.after(settings.slowAfter, () => this.#checkSlow())
@@ -169,7 +192,7 @@ export class Dispatcher {
     const { clock, settings } = this.#world
     let oldest = Infinity
     for (const exchange of this.#all) {
-      if (exchange instanceof Request && exchange.link) oldest = Math.min(oldest, exchange.sentAt)
+      if (exchange instanceof Request && exchange.isAwaited) oldest = Math.min(oldest, exchange.sentAt)
     }
     const rest = oldest + settings.slowAfter - clock.now()
     this.#cancelSlowCheck = rest === Infinity ? undefined
@@ -196,7 +219,8 @@ export class Dispatcher {
     exchange.link = undefined
     link.exchanges.delete(exchange.id)
     if (!(exchange instanceof Request)) return
-    link.requests--
+    if (exchange.isAwaited) link.requests--
+    exchange.isAwaited = false
     if (exchange.isPatient) this.#patient--
   }
 
@@ -257,6 +281,8 @@ export class Dispatcher {
     if (exchange instanceof Request && frame.type === "reply") {
       this.#finish(exchange)
       exchange.resolve(frame)
+    } else if (exchange instanceof StreamRequest) {
+      this.#streamed(exchange, link, frame)
     } else if (exchange instanceof Subscription && frame.type === "event") {
       // What the listener has does not come again.
       exchange.after = frame.at ?? exchange.after
@@ -267,6 +293,24 @@ export class Dispatcher {
       exchange.pauses = 0
       tell(() => exchange.listener.subscribed({ gap }))
     }
+  }
+
+  /**
+   * An open stream may be silent for any time, so it has no timeout and does not count as a slow request.
+   * @param {StreamRequest} request
+   * @param {Link} link
+   * @param {any} frame
+   */
+  #streamed(request, link, frame) {
+    if (frame.type !== "opened" && frame.type !== "value") return
+    if (request.isAwaited) link.requests--
+    request.cancelTimeout()
+    Object.assign(request, { isAwaited: false, isOpen: true, deadline: Infinity, pauses: 0, redirects: 0 })
+    if (frame.type === "opened") return
+    // From the first value on, the position identifies a resent call.
+    if (request.sequence !== undefined) this.#session.done(request.sequence)
+    Object.assign(request, { sequence: undefined, losses: 0 })
+    request.add(frame)
   }
 
   /**

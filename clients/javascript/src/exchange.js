@@ -38,6 +38,7 @@ export class Exchange {
  * @typedef {object} Operation
  * @property {"call" | "send" | "request" | "create" | "get" | "history" | "destroy"} type
  * @property {string} [json] further members of its frame, each behind a comma
+ * @property {boolean} [isReading] whether it is a call that changes nothing
  */
 
 /** Waits for one reply. */
@@ -48,7 +49,10 @@ export class Request extends Exchange {
   deadline = Infinity
   /** When it was last sent. */
   sentAt = 0
-  /** What has to be taken back at its end: the timer, the listener of a signal. @type {(() => void)[]} */
+  /** Whether its node still owes the first response. Such requests count in `link.requests`. */
+  isAwaited = false
+  cancelTimeout = () => {}
+  /** Cleanups that run when the request ends. @type {(() => void)[]} */
   ties = []
 
   /**
@@ -62,13 +66,13 @@ export class Request extends Exchange {
     this.operation = operation
     this.resolve = resolve
     this.reject = reject
-    this.mayEndNode = ["call", "create", "destroy"].includes(operation.type)
+    this.mayEndNode = ["call", "create", "destroy"].includes(operation.type) && !operation.isReading
     /** Whether the reply may take for ever. */
     this.isPatient = operation.type === "request"
   }
 
   get isReading() {
-    return this.operation.type === "get" || this.operation.type === "history"
+    return this.operation.isReading ?? (this.operation.type === "get" || this.operation.type === "history")
   }
 
   /**

@@ -140,7 +140,7 @@ export class Link {
     try { frame = parse(/** @type {string} */ (data)) } catch { return this.#end() }
     if (typeof frame?.type !== "string") return this.#end()
     if (this.phase !== "connecting") {
-      this.isProven ||= frame.type === "reply"
+      this.isProven ||= frame.type === "reply" || frame.type === "value"
       return this.#owner.heard(this, frame)
     }
     if (frame.type !== "welcome") return this.#end()

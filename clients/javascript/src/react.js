@@ -2,6 +2,8 @@ import { useSyncExternalStore } from "react"
 import { Client } from "./client.js"
 import { SharedActors } from "./react/shared-actors.js"
 import { useActor as useActorOf } from "./react/use-actor.js"
+import { useActorState as useActorStateOf } from "./react/use-actor-state.js"
+import { useAgent as useAgentOf } from "./react/use-agent.js"
 import { useWorkflow as useWorkflowOf } from "./react/use-workflow.js"
 
 export { createClient, ApusError } from "./index.js"
@@ -17,6 +19,8 @@ export const createApus = (nodes, options) => {
   return {
     client,
     useActor: actor => useActorOf(actors, actor),
+    useActorState: actor => useActorStateOf(client, actor),
+    useAgent: agent => useAgentOf(client, agent),
     useWorkflow: workflow => useWorkflowOf(client, workflow),
     useOnline: () => useSyncExternalStore(watchOnline, () => client.online, () => true),
   }
@@ -28,6 +32,12 @@ const ownHost = () => (own ??= createApus())
 
 /** @type {typeof import("../types/react.js").useActor} */
 export const useActor = actor => ownHost().useActor(actor)
+
+/** @type {typeof import("../types/react.js").useActorState} */
+export const useActorState = actor => ownHost().useActorState(actor)
+
+/** @type {typeof import("../types/react.js").useAgent} */
+export const useAgent = agent => ownHost().useAgent(agent)
 
 /** @type {typeof import("../types/react.js").useWorkflow} */
 export const useWorkflow = workflow => ownHost().useWorkflow(workflow)

@@ -6,6 +6,8 @@ export const settings = {
   requestsMax: 10_000,
   /** Messages whose completion is waited for at nodes; more wait here. Nodes of 0.1 stop reading at 1024. */
   waitsMax: 900,
+  /** The most values of one stream that the client buffers. */
+  streamWindow: 64,
   /** Connections at a time. What belongs to further nodes is passed on by these. */
   connectionsMax: 16,
   /** How long a connection beside the last one stays without work. */

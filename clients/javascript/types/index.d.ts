@@ -17,6 +17,8 @@ export type Kind = {
   /** What an actor is made with. */
   input?: unknown
   actions?: Record<string, (input: any) => unknown>
+  /** Actions that return a stream, from the input to each value. */
+  streams?: Record<string, (input: any) => unknown>
   /** From the body of a message to the reply of who completes it. */
   queues?: Record<string, (body: any) => unknown>
   events?: Record<string, unknown>
@@ -31,12 +33,26 @@ type Input<Table, Name> = IsAny<Table> extends true ? any : Name extends keyof T
   ? Table[Name] extends (input: infer Value) => unknown ? Value : any : any
 type Output<Table, Name> = IsAny<Table> extends true ? any : Name extends keyof Table
   ? Table[Name] extends (...input: any[]) => infer Value ? Value : any : any
+/** The arguments after an action's name. The input is required unless the action takes none or null. */
+type Arguments<Table, Name, Options> = IsAny<Table> extends true ? [input?: any, options?: Options]
+  : Name extends keyof Table
+    ? Table[Name] extends (...input: infer List) => unknown
+      ? List extends [] ? [input?: undefined | null, options?: Options]
+      : [] extends List ? [input?: List[0], options?: Options]
+      : null extends Input<Table, Name> ? [input?: Input<Table, Name>, options?: Options]
+      : [input: Input<Table, Name>, options?: Options]
+      : [input?: any, options?: Options]
+    : never
 type Payload<Table, Name> = IsAny<Table> extends true ? any : Name extends keyof Table ? Table[Name] : any
 
 /** A kind of a program's actors. */
 export type KindOf<Registry, Name> =
   IsAny<Registry> extends true ? any : Name extends keyof Registry ? Registry[Name] : any
 export type KindName<Registry> = Names<Registry>
+export type EventName<Type> = Names<Part<Type, "events">>
+export type EventPayload<Type, Name> = Payload<Part<Type, "events">, Name>
+/** The input with which an actor is created. */
+export type InputOf<Type> = Part<Type, "input">
 
 export type Status = "idle" | "connecting" | "connected" | "disconnected" | "denied" | "closed"
 
@@ -87,6 +103,103 @@ export interface Limits {
   signal?: AbortSignal
 }
 
+export interface StreamOptions {
+  /** How long to wait for the stream to open. An open stream has no timeout. */
+  timeoutMs?: number
+  /** Cancels the stream. The loop throws the signal's reason. */
+  signal?: AbortSignal
+  /** Continue after this position, which is the `position` of an earlier stream. */
+  after?: string
+}
+
+export interface ReadStreamOptions extends Omit<StreamOptions, "after"> {
+  /** The `offset` of the last event that you have, or a starting point. The default is `beginning`. */
+  from?: "beginning" | "oldest" | "latest" | (string & {})
+  /** Whether to wait for a stream that does not exist yet, instead of throwing `stream.not_found`. */
+  wait?: boolean
+}
+
+/** Values from a node. The node sends more only as you consume them. */
+export interface Stream<Value> extends AsyncIterableIterator<Value> {
+  /** The position of the last value that you received, if it has one. */
+  readonly position: string | undefined
+  /** Cancels the stream. */
+  return(): Promise<IteratorResult<Value, undefined>>
+}
+
+/** An event of a durable stream. Discard the values of an attempt when it is `abandoned`. */
+export type StreamEvent<Value = any> = { offset: string } & (
+  | { type: "started"; attempt: number; step: string; number: number }
+  | { type: "value"; attempt?: number; value: Value }
+  | { type: "completed"; attempt: number }
+  | { type: "abandoned"; attempt: number; reason: "failed" | "interrupted" | "cancelled" | "rewound" }
+  | { type: "end"; status: "finished" | "failed" | "cancelled" | "destroyed"; message?: string }
+)
+
+/** A conversation with an agent. It follows the actor only while it has subscribers. */
+export interface Chat {
+  /** An immutable snapshot, which is replaced on each change. */
+  readonly state: ChatState
+  /** Calls the listener after each change. Returns a function that unsubscribes. */
+  subscribe(listener: (state: ChatState) => void): () => void
+  /**
+   * Sends a prompt, and returns its ID once it is durable. Sending the same `id` again has no effect.
+   * `whenBusy` applies if an answer is in progress; the default is `queue`.
+   */
+  send(content: string, options?: { id?: string; whenBusy?: "queue" | "interrupt" | "reject" }): Promise<string>
+  /** Stops the running answer and all queued ones. The partial text is kept. */
+  stop(): Promise<void>
+  /** Approves or rejects the tool call whose part has this `approval.id`. */
+  approve(id: string, approved: boolean, reason?: string): Promise<void>
+  /** Prepends the previous page of the transcript to `messages`. */
+  loadOlder(): Promise<void>
+}
+
+export interface ChatState {
+  /** Oldest first. Unchanged messages keep their identity. */
+  messages: readonly ChatMessage[]
+  /**
+   * `submitted`: a prompt waits for its answer to start. `approval`: a tool call waits for a decision.
+   * `error`: the transcript cannot be read. A failed answer is reported in its message's `metadata`.
+   */
+  status: "loading" | "ready" | "submitted" | "streaming" | "approval" | "error"
+  /** Why the transcript cannot be read, or why the last `send`, `stop` or `approve` failed. */
+  error: Error | undefined
+  /** Whether `loadOlder` would add messages. */
+  hasOlder: boolean
+}
+
+/** A message in the form of the AI SDK's `UIMessage`. */
+export interface ChatMessage {
+  id: string
+  role: "user" | "assistant"
+  parts: readonly ChatPart[]
+  metadata?: {
+    status?: "queued" | "running" | "completed" | "stopped" | "failed"
+    error?: string
+    usage?: {
+      steps: number; attempts: number; inputTokens: number; outputTokens: number; cachedInputTokens: number
+    }
+  }
+}
+
+export type ChatPart =
+  | { type: "step-start" }
+  | { type: "text" | "reasoning"; text: string; state?: "streaming" | "done" }
+  | ToolPart
+
+export interface ToolPart {
+  /** `tool-` followed by the tool's name. */
+  type: `tool-${string}`
+  toolCallId: string
+  state: "input-streaming" | "input-available" | "approval-requested" | "approval-responded"
+    | "output-available" | "output-error" | "output-denied"
+  input?: any
+  output?: any
+  errorText?: string
+  approval?: { id: string; approved?: boolean }
+}
+
 export interface MessageOptions extends Limits {
   /** The message is not taken earlier than that. */
   delayMs?: number
@@ -132,8 +245,24 @@ export interface Actor<Type = any> {
   readonly key: readonly string[]
   /** Performs an action or a query. */
   call<Name extends Names<Part<Type, "actions">>>(
-    action: Name, input?: Input<Part<Type, "actions">, Name>, limits?: Limits,
+    action: Name, ...rest: Arguments<Part<Type, "actions">, Name, Limits>
   ): Promise<Output<Part<Type, "actions">, Name>>
+  /**
+   * Calls an action that returns a stream. The call starts when you iterate, and `break` cancels it.
+   *
+   * After a lost connection or a failover, the stream resumes if its last value has a position. Otherwise
+   * the loop throws `stream.interrupted`.
+   */
+  callStream<Name extends Names<Part<Type, "streams">>>(
+    action: Name, ...rest: Arguments<Part<Type, "streams">, Name, StreamOptions>
+  ): Stream<Output<Part<Type, "streams">, Name>>
+  /**
+   * Reads a durable stream. Each event arrives once and in order, across lost connections and failovers.
+   * The last event has the type `end`.
+   */
+  readStream<Value = any>(name: string, options?: ReadStreamOptions): Stream<StreamEvent<Value>>
+  /** Opens the conversation of an actor that runs an agent. */
+  openChat(): Chat
   /** Makes the actor if it is absent; the input is used only then. Returns whether it was made now. */
   create(input?: Part<Type, "input">, limits?: Limits): Promise<boolean>
   /** Waits until the run has ended, for as long as that takes, and returns what it has returned. */
@@ -241,6 +370,8 @@ export interface Run {
   explanation?: string
   /** Why it stands still. */
   reason?: string
+  /** The operations of unfinished joins and races that have no history entry yet. */
+  open?: { path: string; kind: string; status: string; [member: string]: any }[]
   /** What the run has returned. */
   output?: any
   failure?: { type: string; message: string }

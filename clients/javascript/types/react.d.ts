@@ -1,18 +1,25 @@
 import type {
-  Actor, ApusError, Client, ClientOptions, Description, KindName, KindOf, ListenerOptions, Run, Status,
-  SteeringOptions, SteeringOutcome,
+  Actor, ApusError, Chat, ChatState, Client, ClientOptions, Description, EventName, EventPayload, InputOf,
+  KindName, KindOf, ListenerOptions, Run, Status, SteeringOptions, SteeringOutcome,
 } from "./index.js"
 
 export { ApusError, createClient } from "./index.js"
+export type { ChatMessage, ChatPart, ToolPart } from "./index.js"
 
-/** The actions of an actor as methods, unless the actor itself has a method of that name. */
-export type Actions<Kind> = 0 extends 1 & Kind
-  ? Record<string, (...input: any[]) => Promise<any>>
+type AnyMethods = Record<string, (...input: any[]) => Promise<any>>
+type Methods<Table> = {
+  [Name in keyof Table]: Table[Name] extends (...input: infer Input) => infer Output
+    ? (...input: Input) => Promise<Output> : (...input: any[]) => Promise<any>
+}
+
+/**
+ * The actions of an actor as methods. A built-in method, such as `history`, hides an action of the same name;
+ * `actions` has every action.
+ */
+export type Actions<Kind> = 0 extends 1 & Kind ? { actions: AnyMethods } & AnyMethods
   : Kind extends { actions: infer Table }
-    ? { [Name in Exclude<keyof Table, keyof Actor>]:
-        Table[Name] extends (...input: infer Input) => infer Output
-          ? (...input: Input) => Promise<Output> : (...input: any[]) => Promise<any> }
-    : Record<string, (...input: any[]) => Promise<any>>
+    ? { actions: Methods<Table> } & Methods<Omit<Table, keyof Actor | "once" | "actions">>
+    : { actions: AnyMethods } & AnyMethods
 
 export interface ActorOptions<Registry = any, Name extends KindName<Registry> = any> {
   /** The kind of the actor. */
@@ -23,9 +30,9 @@ export interface ActorOptions<Registry = any, Name extends KindName<Registry> = 
   /** False: an actor that is absent is not made. */
   create?: boolean
   /** What it is made with. */
-  input?: unknown
+  input?: InputOf<KindOf<Registry, Name>>
   /** The same. */
-  createWithInput?: unknown
+  createWithInput?: InputOf<KindOf<Registry, Name>>
 }
 
 /** An actor whose subscriptions end with the component. */
@@ -47,7 +54,9 @@ export interface ActorUse<Kind = any> {
   /**
    * Calls the handler of the latest rendering with each event of that name. A hook: to be called each time.
    */
-  useEvent(event: string, handler: (payload: any) => void, options?: ListenerOptions): void
+  useEvent<Name extends EventName<Kind>>(
+    event: Name, handler: (payload: EventPayload<Kind, Name>) => void, options?: ListenerOptions,
+  ): void
 }
 
 export interface WorkflowOptions<Registry = any, Name extends KindName<Registry> = any> {
@@ -81,12 +90,30 @@ export interface WorkflowUse<Kind = any> {
   recover(options?: SteeringOptions): Promise<SteeringOutcome>
 }
 
+export type ActorStateUse<Kind = any> = Pick<WorkflowUse<Kind>, "state" | "exists" | "isKnown" | "error">
+
+export interface AgentOptions<Registry = any> {
+  /** The kind of the actor that runs the agent. */
+  name: KindName<Registry>
+  key: string | readonly string[]
+  /** If false, the hook does not load or follow the conversation. */
+  enabled?: boolean
+}
+
+export type AgentUse = ChatState & Pick<Chat, "send" | "stop" | "approve" | "loadOlder">
+
 export interface Hooks<Registry = any> {
   client: Client<Registry>
   /** Uses an actor for as long as the component is there. It comes into being if it is absent. */
   useActor<Name extends KindName<Registry>>(
     actor: ActorOptions<Registry, Name>,
   ): ActorUse<KindOf<Registry, Name>>
+  /** Follows an actor's state, also across reloads and lost connections. Needs the `read` scope. */
+  useActorState<Name extends KindName<Registry>>(
+    actor: WorkflowOptions<Registry, Name>,
+  ): ActorStateUse<KindOf<Registry, Name>>
+  /** Follows a conversation with an agent, and streams its answers. */
+  useAgent(agent: AgentOptions<Registry>): AgentUse
   /** Shows how a run stands while it goes on, and steers it. Neither wakes nor creates the actor. */
   useWorkflow<Name extends KindName<Registry>>(
     workflow: WorkflowOptions<Registry, Name>,
@@ -109,5 +136,9 @@ export function createApus<Registry = any>(
 
 /** `useActor` for nodes that are reached at the page's own host. */
 export function useActor(actor: ActorOptions): ActorUse
+/** `useActorState` for nodes that are reached at the page's own host. */
+export function useActorState(actor: WorkflowOptions): ActorStateUse
+/** `useAgent` for nodes that are reached at the page's own host. */
+export function useAgent(agent: AgentOptions): AgentUse
 /** `useWorkflow` for nodes that are reached at the page's own host. */
 export function useWorkflow(workflow: WorkflowOptions): WorkflowUse

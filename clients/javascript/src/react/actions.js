@@ -1,24 +1,32 @@
+/** Promises, JSON and React look for these properties. */
+const reserved = new Set(["then", "toJSON"])
+
 /**
- * An actor whose actions can be called like methods, `order.getState()`, unless the actor itself has a method
- * of that name. Several arguments arrive as an array.
+ * Exposes an actor's actions as methods, such as `order.getState()`. Several arguments are sent as an array.
+ *
+ * A built-in method, such as `history` or `send`, hides an action of the same name. `order.actions.history()`
+ * always calls the action.
  * @template {import("../actor.js").Actor} Target
  * @param {Target} actor
- * @returns {Target & Record<string, (...input: any[]) => Promise<any>>}
+ * @returns {Target & import("../../types/react.js").Actions<any>}
  */
 export function withActions(actor) {
-  const known = new Map()
+  const methods = new Map()
+  /** @param {string | symbol} name */
+  const method = name => {
+    if (typeof name !== "string" || reserved.has(name) || !/^[A-Za-z_]\w*$/.test(name)) return undefined
+    if (!methods.has(name)) {
+      methods.set(name, (...input) => actor.call(name, input.length > 1 ? input : input[0]))
+    }
+    return methods.get(name)
+  }
+  const actions = new Proxy({}, { get: (_, name) => method(name) })
   return /** @type {any} */ (new Proxy(actor, {
     get(target, name) {
-      if (name in target) {
-        const own = Reflect.get(target, name, target)
-        return typeof own === "function" && name !== "constructor" ? own.bind(target) : own
-      }
-      // What promises, JSON and React look for is no action.
-      if (typeof name !== "string" || !/^(?!then$|toJSON$)[A-Za-z_]\w*$/.test(name)) return undefined
-      if (!known.has(name)) {
-        known.set(name, (...input) => target.call(name, input.length > 1 ? input : input[0]))
-      }
-      return known.get(name)
+      if (name === "actions") return actions
+      if (!(name in target)) return method(name)
+      const own = Reflect.get(target, name, target)
+      return typeof own === "function" && name !== "constructor" ? own.bind(target) : own
     },
   }))
 }

@@ -53,6 +53,14 @@ test("StrictMode leaves one connection, and one listener of an effect that takes
   await page.close()
 })
 
+test("the announcement's component and useActorState are right after a reload", async () => {
+  for (let load = 0; load < 2; load++) {
+    const page = await open("Announced", { order: "reloaded" })
+    await page.shows("connected, event fulfilled, state fulfilled")
+    await page.close()
+  }
+})
+
 test("components share an actor, and the last one keeps it", async () => {
   const page = await open("Counters")
   await until("the counters are there", () =>

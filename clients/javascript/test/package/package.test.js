@@ -50,7 +50,9 @@ test("the types of the package hold, and catch what is wrong", async () => {
   await cp(join(debian, "@types"), join(folder, "node_modules/@types"), { recursive: true })
   await cp(join(here, "usage.tsx"), join(folder, "usage.tsx"))
   const flags = "--strict --noEmit --skipLibCheck --target ES2022 --jsx react-jsx --types react".split(" ")
-  await run("tsc", [...flags, "--module", "Node16", "usage.tsx"], folder)
+  await cp(join(source, "../../Examples/Chat/page/Chat.tsx"), join(folder, "Chat.tsx"))
+  await writeFile(join(folder, "nodes.d.ts"), "export const nodes: string[]")
+  await run("tsc", [...flags, "--module", "Node16", "usage.tsx", "Chat.tsx"], folder)
 })
 
 test("the types that a node tells of its program fit the client", async () => {

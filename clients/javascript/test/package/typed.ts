@@ -13,5 +13,9 @@ console.log(state.messages[0]?.content)
 client.actor("countr", "c-1")
 // @ts-expect-error the amount is a number
 await counter.call("increment", "5")
+// @ts-expect-error the amount is missing
+await counter.call("increment")
+// @ts-expect-error there is no such status
+client.actor("orderProcessor", "o-1").on("statusUpdated", status => status === "fulfiled")
 // @ts-expect-error the body has a delta
 await counter.send("requests", {})

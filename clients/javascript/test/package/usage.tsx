@@ -6,8 +6,13 @@ import { useEffect } from "react"
 type Shop = {
   counter: {
     state: { count: number }
-    actions: { increment: (amount: number) => number; getState: () => { count: number } }
+    actions: {
+      increment: (amount: number) => number
+      getState: () => { count: number }
+      history: () => string[]
+    }
     queues: { requests: (change: { delta: number }) => { count: number } }
+    streams: { watch: (from: number) => { count: number } }
     events: { changed: number }
   }
   order: { input: { total: number } }
@@ -28,6 +33,21 @@ export async function typed() {
   if (run?.status === "waiting") await counter.cancel({ by: "ada", rollback: true })
   client.on("online", online => void (online === true))
 
+  for await (const value of counter.callStream("watch", 1, { after: "7" })) value.count.toFixed()
+  for await (const event of counter.readStream<string>("answer")) if (event.type === "value") event.value.trim()
+
+  // @ts-expect-error the action needs an input
+  await counter.call("increment")
+  // @ts-expect-error the query takes no input
+  await counter.call("getState", 1)
+  // @ts-expect-error the action returns a stream
+  await counter.call("watch", 1)
+  // @ts-expect-error the action returns no stream
+  counter.callStream("increment", 1)
+  // @ts-expect-error the stream needs an input
+  counter.callStream("watch")
+  // @ts-expect-error there is no such event
+  counter.on("chnaged", () => {})
   // @ts-expect-error there is no such kind
   client.actor("countre", "a")
   // @ts-expect-error an amount is a number
@@ -49,7 +69,7 @@ export async function untyped() {
   return status
 }
 
-const { useActor: useShop, useWorkflow } = createApus<Shop>()
+const { useActor: useShop, useActorState, useAgent, useWorkflow } = createApus<Shop>()
 
 export function Component() {
   const { connection, connStatus } = useActor({ name: "orderProcessor", key: ["order-123"] })
@@ -60,6 +80,17 @@ export function Component() {
     connection.on("statusUpdated", (status: string) => status)
   }, [connection])
   counter.useEvent("changed", total => total)
+  // @ts-expect-error there is no such event
+  counter.useEvent("chnaged", () => {})
+  // @ts-expect-error the payload is a number
+  counter.useEvent("changed", (total: string) => total)
+  // @ts-expect-error an order's total is a number
+  useShop({ name: "order", key: "o", input: { total: "5" } })
+  // @ts-expect-error the state has no such member
+  useActorState({ name: "counter", key: "a" }).state?.total
+  // @ts-expect-error a decision is required
+  useAgent({ name: "counter", key: "a" }).approve("call-1")
+  counter.connection?.actions.history().then(names => names.join())
   const add = async () => void (await counter.connection?.increment(1))?.toFixed()
   // @ts-expect-error an amount is a number
   const wrong = () => counter.connection?.increment("1")

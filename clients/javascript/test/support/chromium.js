@@ -118,6 +118,20 @@ export class Page {
       async () => `${await this.text}\n${this.complaints.join("\n")}`)
   }
 
+  /**
+   * Clicks the button with this text as soon as there is one.
+   * @param {string} text
+   * @param {string} [within]
+   */
+  press(text, within = "body") {
+    return until(`the page has the button ${text}`, () => this.evaluate(`{
+      const button = [...document.querySelectorAll(${JSON.stringify(`${within} button`)})]
+        .find(button => button.textContent === ${JSON.stringify(text)})
+      button?.click()
+      Boolean(button)
+    }`).catch(() => false), () => this.text)
+  }
+
   /** @param {string} file where a picture of the page goes */
   async photograph(file) {
     const { data } = await this.call("Page.captureScreenshot")

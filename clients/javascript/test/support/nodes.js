@@ -56,10 +56,11 @@ export class Nodes {
   /** @type {Program[]} */
   all = []
 
-  /** @param {{ count?: number, origins?: string[], token?: string }} [options] */
-  static async start({ count = 1, origins = [], token } = {}) {
+  /** @param {{ count?: number, origins?: string[], token?: string, program?: string }} [options] */
+  static async start({ count = 1, origins = [], token, program = "announced" } = {}) {
     const nodes = new Nodes()
     nodes.token = token
+    nodes.program = program
     nodes.folder = await mkdtemp(join(tmpdir(), "apus-nodes-"))
     nodes.origins = origins
     nodes.outside = await Program.start("outside-world", ["--listen", "127.0.0.1:0"])
@@ -79,7 +80,7 @@ export class Nodes {
     const args = ["--data", join(this.folder, String(index)), "--listen", `127.0.0.1:${this.ports[index]}`]
     if (this.count > 1) args.push("--mesh", `127.0.0.1:${this.ports[this.count + index]}`)
     for (const origin of this.origins) args.push("--allow-origin", origin)
-    this.all[index] = await Program.start("announced", args, {
+    this.all[index] = await Program.start(this.program, args, {
       APUS_OUTSIDE_URL: this.outside.url, ...this.token && { APUS_OPERATOR_TOKEN: this.token },
     })
   }

@@ -4,7 +4,7 @@ import { createRoot } from "react-dom/client"
 import { createApus } from "apus/react"
 
 const query = new URLSearchParams(location.search)
-const { client, useActor, useWorkflow, useOnline } = createApus(query.getAll("node"))
+const { client, useActor, useActorState, useWorkflow, useOnline } = createApus(query.getAll("node"))
 
 /** Each status that arrives, in the manner of pages that never take a listener back. */
 function Statuses({ order }: { order: string }) {
@@ -72,7 +72,20 @@ function Connection() {
   return <p>{useOnline() ? "online" : "offline"} {connStatus} {(error as any)?.code}</p>
 }
 
+/** The component of the announcement, which only listens to events, beside the live state. */
+function Announced() {
+  const order = { name: "orderProcessor", key: [query.get("order")!] }
+  const { connection, connStatus } = useActor(order)
+  const [status, setStatus] = useState("pending")
+  useEffect(() => {
+    if (!connection) return
+    connection.on("statusUpdated", (next: string) => setStatus(next))
+  }, [connection])
+  const { state } = useActorState(order)
+  return <p>{connStatus}, event {status}, state {state?.status}</p>
+}
+
 const Strict = () => <Statuses order={query.get("order")!} />
-const Scene = { Strict, Counters, Chosen, Run, Wrong, Connection }[query.get("scene")!]!
+const Scene = { Announced, Strict, Counters, Chosen, Run, Wrong, Connection }[query.get("scene")!]!
 Object.assign(window, { client })
 createRoot(document.querySelector("main")!).render(<StrictMode><Scene /></StrictMode>)

@@ -1,0 +1,297 @@
+import { backoff } from "./clock.js"
+import { tell } from "./errors.js"
+import { parse } from "./json.js"
+import { uuid } from "./session.js"
+import { MessageBuilder, isBehind } from "./ui-message.js"
+
+/** @typedef {import("../types/index.js").ChatMessage} ChatMessage */
+/** @typedef {import("../types/index.js").ChatState} ChatState */
+/**
+ * A prompt and its answer.
+ * @typedef {{ prompt: ChatMessage, answer?: ChatMessage, isLocal?: boolean }} Exchange
+ */
+
+/** The state before the first response, and during server rendering. @type {ChatState} */
+export const loading = Object.freeze({ messages: [], status: "loading", error: undefined, hasOlder: false })
+
+/** @param {string} promptID */
+const answerID = promptID => `${promptID}-answer`
+
+/** @param {Exchange} exchange */
+const isUnfinished = ({ answer }) => !answer || ["queued", "running"].includes(answer.metadata?.status ?? "")
+
+/** Whether sending the request again can succeed without the user doing anything. @param {any} error */
+const isTransient = ({ group, code }) => group === "node" || group === "stream"
+  || ["timed_out", "outcome_unknown", "deadline_exceeded", "limited"].includes(code)
+
+/** A conversation with an agent. While it has subscribers, it mirrors the transcript and streams answers. */
+export class Chat {
+  /** @type {ChatState} */
+  state = loading
+  /** In the order of the conversation. @type {Exchange[]} */
+  #exchanges = []
+  /** Each answer that is being streamed, by the ID of its prompt. @type {Map<string, AbortController>} */
+  #followed = new Map()
+  /** The cursor of the page before the oldest loaded exchange. @type {number | undefined} */
+  #before
+  #isLoaded = false
+  /** Approvals that this client has answered. @type {Map<string, boolean>} */
+  #decisions = new Map()
+  /** Why the transcript could not be read. @type {Error | undefined} */
+  #readError
+  /** Why the last command failed. @type {Error | undefined} */
+  #commandError
+  /** @type {Set<() => void>} */
+  #listeners = new Set()
+  /** Aborted when the last subscriber leaves. @type {AbortController | undefined} */
+  #session
+  /** Whether the transcript is being read, and whether it must then be read again. */
+  #refreshing = { isActive: false, isStale: false }
+  #actor
+  #client
+  #clock
+
+  /**
+   * @param {import("./actor.js").Actor} actor
+   * @param {import("./client.js").Client} client
+   * @param {import("./clock.js").Clock} clock
+   */
+  constructor(actor, client, clock) {
+    this.#actor = actor
+    this.#client = client
+    this.#clock = clock
+  }
+
+  /** @param {(state: ChatState) => void} listener @returns {() => void} unsubscribes */
+  subscribe = listener => {
+    const entry = () => listener(this.state)
+    this.#listeners.add(entry)
+    if (!this.#session) this.#open()
+    return () => {
+      if (!this.#listeners.delete(entry) || this.#listeners.size > 0) return
+      this.#session?.abort()
+      this.#session = undefined
+    }
+  }
+
+  /**
+   * Sends a prompt, which appears in `messages` immediately.
+   * @param {string} content
+   * @param {{ id?: string, whenBusy?: "queue" | "interrupt" | "reject" }} options
+   * @returns {Promise<string>} the prompt's ID, once the prompt is durable
+   */
+  send = async (content, { id = uuid(), whenBusy } = {}) => {
+    /** @type {Exchange} */
+    const local = { prompt: { id, role: "user", parts: [{ type: "text", text: content }] }, isLocal: true }
+    if (!this.#exchanges.some(({ prompt }) => prompt.id === id)) this.#exchanges.push(local)
+    try {
+      await this.#command("prompt", { content, id, whenBusy })
+    } catch (error) {
+      this.#exchanges = this.#exchanges.filter(exchange => exchange !== local)
+      this.#publish()
+      throw error
+    } finally {
+      // After a timeout, only the transcript shows whether the prompt was accepted.
+      this.#refresh()
+    }
+    return id
+  }
+
+  /** Stops the running answer and all queued ones. @returns {Promise<void>} */
+  stop = () => this.#command("stop", null)
+
+  /**
+   * Approves or rejects a tool call.
+   * @param {string} id the `approval.id` of a tool part
+   * @param {boolean} approved
+   * @param {string} [reason]
+   * @returns {Promise<void>}
+   */
+  approve = async (id, approved, reason) => {
+    if (typeof approved !== "boolean") throw new TypeError("approved must be true or false")
+    await this.#command("approve", { id, approved, reason })
+    // The stream reports nothing until the tool has a result, which can take days.
+    this.#decisions.set(id, approved)
+    this.#publish()
+  }
+
+  /** Prepends the previous page of the transcript. @returns {Promise<void>} */
+  loadOlder = async () => {
+    const before = this.#before
+    if (before === undefined) return
+    const page = parse(await this.#actor.call("uiMessages", { before }))
+    if (this.#before !== before) return
+    this.#before = page.before ?? undefined
+    this.#exchanges = [...exchangesOf(page.messages), ...this.#exchanges]
+    this.#publish()
+  }
+
+  /** @param {string} action @param {object | null} input */
+  async #command(action, input) {
+    this.#commandError = undefined
+    this.#publish()
+    try { await this.#actor.call(action, input) } catch (error) {
+      this.#commandError = error
+      this.#publish()
+      throw error
+    }
+  }
+
+  #open() {
+    const { signal } = this.#session = new AbortController()
+    const refresh = () => void this.#refresh()
+    const stops = [
+      this.#actor.on("prompted", refresh, { subscribed: refresh, failed: refresh }),
+      // A denied client never confirms the subscription, and the read reports the reason.
+      this.#client.on("status", status => { if (status === "denied") refresh() }),
+    ]
+    if (this.#client.status === "denied") refresh()
+    signal.addEventListener("abort", () => {
+      for (const stop of stops) stop()
+      for (const follower of this.#followed.values()) follower.abort()
+      this.#followed.clear()
+    })
+  }
+
+  /** Reads the latest page of the transcript. Requests during a read cause one more read. */
+  async #refresh() {
+    const refreshing = this.#refreshing
+    refreshing.isStale = true
+    if (refreshing.isActive) return
+    refreshing.isActive = true
+    for (let failures = 0; refreshing.isStale && this.#session;) {
+      refreshing.isStale = false
+      try {
+        this.#merge(parse(await this.#actor.call("uiMessages", {})))
+        this.#readError = undefined
+      } catch (error) {
+        this.#readError = error
+        refreshing.isStale ||= isTransient(error)
+      }
+      this.#publish()
+      if (this.#readError && refreshing.isStale) await this.#pause(++failures, this.#session?.signal)
+    }
+    refreshing.isActive = false
+  }
+
+  /** @param {{ messages: ChatMessage[], pending: string[], before?: number }} page */
+  #merge({ messages, pending, before }) {
+    const known = new Map(this.#exchanges.map(exchange => [exchange.prompt.id, exchange]))
+    const stored = exchangesOf(messages).map(({ prompt, answer }) => {
+      const old = known.get(prompt.id)
+      // A streamed answer is at least as new as this page.
+      const isStreamed = old?.answer
+        && (this.#followed.has(prompt.id) || pending.includes(answerID(prompt.id)))
+      return old && !old.isLocal && (isStreamed || !isUnfinished(old)) ? old : { prompt, answer }
+    })
+    const ids = new Set(stored.map(({ prompt }) => prompt.id))
+    // Older exchanges are kept only if they adjoin the new page.
+    const overlap =
+      this.#exchanges.findIndex(({ prompt, isLocal }) => !isLocal && prompt.id === stored[0]?.prompt.id)
+    if (overlap <= 0) this.#before = before ?? undefined
+    this.#exchanges = [...this.#exchanges.slice(0, Math.max(0, overlap)), ...stored,
+      ...this.#exchanges.filter(({ prompt, isLocal }) => isLocal && !ids.has(prompt.id))]
+    this.#isLoaded = true
+    for (const exchange of this.#exchanges) {
+      if (!exchange.isLocal && isUnfinished(exchange) && this.#session) this.#follow(exchange.prompt.id)
+    }
+  }
+
+  /**
+   * Streams an answer until it ends, from its start again after each interruption.
+   * @param {string} promptID
+   */
+  async #follow(promptID) {
+    if (this.#followed.has(promptID)) return
+    const follower = new AbortController()
+    const { signal } = follower
+    this.#followed.set(promptID, follower)
+    for (let failures = 1; !signal.aborted; failures++) {
+      const builder = new MessageBuilder(answerID(promptID))
+      let isCatchingUp = true
+      try {
+        for await (const text of this.#actor.callStream("uiStream", answerID(promptID), { signal })) {
+          builder.apply(parse(text))
+          // The text on display stays until the replay reaches it, or differs from it.
+          isCatchingUp &&= this.#isBehind(promptID, builder)
+          if (isCatchingUp) continue
+          failures = 1
+          this.#show(promptID, builder.message)
+        }
+      } catch (error) {
+        if (signal.aborted) break
+        if (!isTransient(error)) {
+          this.#readError = error
+          break
+        }
+      }
+      if (builder.isFinished) break
+      await this.#pause(failures, signal)
+    }
+    if (this.#followed.get(promptID) === follower) this.#followed.delete(promptID)
+    this.#publish()
+  }
+
+  /** @param {string} promptID @param {MessageBuilder} builder */
+  #isBehind(promptID, { message, isFinished }) {
+    const shown = this.#exchanges.find(({ prompt }) => prompt.id === promptID)?.answer
+    return !isFinished && shown !== undefined && isBehind(message, shown)
+  }
+
+  /** @param {string} promptID @param {ChatMessage} message */
+  #show(promptID, message) {
+    const exchange = this.#exchanges.find(({ prompt }) => prompt.id === promptID)
+    if (exchange) exchange.answer = message
+    this.#publish()
+  }
+
+  /** @param {number} failures @param {AbortSignal} [signal] */
+  #pause(failures, signal) {
+    return new Promise(resolve => {
+      const finish = () => {
+        cancel()
+        signal?.removeEventListener("abort", finish)
+        resolve(undefined)
+      }
+      const cancel = this.#clock.after(signal ? backoff([50, 5_000], failures, Math.random()) : 0, finish)
+      signal?.addEventListener("abort", finish)
+    })
+  }
+
+  #publish() {
+    const messages = this.#exchanges.flatMap(({ prompt, answer }) =>
+      answer && answer.metadata?.status !== "queued" ? [prompt, this.#withDecisions(answer)] : [prompt])
+    const error = this.#readError ?? this.#commandError
+    this.state = { messages, status: this.#status(), error, hasOlder: this.#before !== undefined }
+    for (const listener of [...this.#listeners]) tell(listener)
+  }
+
+  /** @param {ChatMessage} message @returns {ChatMessage} */
+  #withDecisions(message) {
+    const isDecided = part => part.state === "approval-requested" && this.#decisions.has(part.approval.id)
+    if (!message.parts.some(isDecided)) return message
+    const parts = message.parts.map((/** @type {any} */ part) => !isDecided(part) ? part : {
+      ...part, state: "approval-responded",
+      approval: { ...part.approval, approved: this.#decisions.get(part.approval.id) },
+    })
+    return { ...message, parts }
+  }
+
+  /** @returns {ChatState["status"]} */
+  #status() {
+    if (this.#readError) return "error"
+    const current = this.#exchanges.find(isUnfinished)
+    if (!current) return this.#isLoaded ? "ready" : "loading"
+    if (!current.answer || current.answer.metadata?.status === "queued") return "submitted"
+    const { parts } = this.#withDecisions(current.answer)
+    return parts.some(part => "state" in part && part.state === "approval-requested") ? "approval"
+      : "streaming"
+  }
+}
+
+/** Pairs each prompt with its answer. @param {ChatMessage[]} messages @returns {Exchange[]} */
+function exchangesOf(messages) {
+  const byID = new Map(messages.map(message => [message.id, message]))
+  return messages.filter(({ role }) => role === "user")
+    .map(prompt => ({ prompt, answer: byID.get(answerID(prompt.id)) }))
+}
