@@ -12,6 +12,9 @@
 static const unsigned char index_html[] = {
 #embed "pages/index.html"
 };
+static const unsigned char actor_chat_js[] = {
+#embed "pages/inspector/actor-chat.js"
+};
 static const unsigned char actor_database_js[] = {
 #embed "pages/inspector/actor-database.js"
 };
@@ -35,6 +38,9 @@ static const unsigned char apus_atlas_js[] = {
 };
 static const unsigned char apus_changes_js[] = {
 #embed "pages/inspector/apus/changes.js"
+};
+static const unsigned char apus_chat_js[] = {
+#embed "pages/inspector/apus/chat.js"
 };
 static const unsigned char apus_client_js[] = {
 #embed "pages/inspector/apus/client.js"
@@ -78,6 +84,9 @@ static const unsigned char apus_places_js[] = {
 static const unsigned char apus_refusal_js[] = {
 #embed "pages/inspector/apus/refusal.js"
 };
+static const unsigned char apus_reply_stream_js[] = {
+#embed "pages/inspector/apus/reply-stream.js"
+};
 static const unsigned char apus_routes_js[] = {
 #embed "pages/inspector/apus/routes.js"
 };
@@ -90,11 +99,11 @@ static const unsigned char apus_settings_js[] = {
 static const unsigned char apus_siphash_js[] = {
 #embed "pages/inspector/apus/siphash.js"
 };
+static const unsigned char apus_ui_message_js[] = {
+#embed "pages/inspector/apus/ui-message.js"
+};
 static const unsigned char bulk_js[] = {
 #embed "pages/inspector/bulk.js"
-};
-static const unsigned char census_js[] = {
-#embed "pages/inspector/census.js"
 };
 static const unsigned char cluster_changes_js[] = {
 #embed "pages/inspector/cluster-changes.js"
@@ -144,6 +153,12 @@ static const unsigned char main_js[] = {
 static const unsigned char menu_js[] = {
 #embed "pages/inspector/menu.js"
 };
+static const unsigned char metrics_js[] = {
+#embed "pages/inspector/metrics.js"
+};
+static const unsigned char node_activity_js[] = {
+#embed "pages/inspector/node-activity.js"
+};
 static const unsigned char node_js[] = {
 #embed "pages/inspector/node.js"
 };
@@ -153,8 +168,17 @@ static const unsigned char operation_details_js[] = {
 static const unsigned char parts_js[] = {
 #embed "pages/inspector/parts.js"
 };
+static const unsigned char problem_list_js[] = {
+#embed "pages/inspector/problem-list.js"
+};
+static const unsigned char problems_js[] = {
+#embed "pages/inspector/problems.js"
+};
 static const unsigned char route_js[] = {
 #embed "pages/inspector/route.js"
+};
+static const unsigned char scan_js[] = {
+#embed "pages/inspector/scan.js"
 };
 static const unsigned char schema_form_js[] = {
 #embed "pages/inspector/schema-form.js"
@@ -174,6 +198,12 @@ static const unsigned char timeline_js[] = {
 static const unsigned char timescale_js[] = {
 #embed "pages/inspector/timescale.js"
 };
+static const unsigned char tree_statuses_js[] = {
+#embed "pages/inspector/tree-statuses.js"
+};
+static const unsigned char tree_times_js[] = {
+#embed "pages/inspector/tree-times.js"
+};
 static const unsigned char tree_js[] = {
 #embed "pages/inspector/tree.js"
 };
@@ -189,6 +219,7 @@ static const unsigned char words_js[] = {
 
 static const struct apus_page pages[] = {
     PAGE("/", HTML, index_html),
+    PAGE("/inspector/actor-chat.js", SCRIPT, actor_chat_js),
     PAGE("/inspector/actor-database.js", SCRIPT, actor_database_js),
     PAGE("/inspector/actor-events.js", SCRIPT, actor_events_js),
     PAGE("/inspector/actor-facts.js", SCRIPT, actor_facts_js),
@@ -197,6 +228,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/address.js", SCRIPT, apus_address_js),
     PAGE("/inspector/apus/atlas.js", SCRIPT, apus_atlas_js),
     PAGE("/inspector/apus/changes.js", SCRIPT, apus_changes_js),
+    PAGE("/inspector/apus/chat.js", SCRIPT, apus_chat_js),
     PAGE("/inspector/apus/client.js", SCRIPT, apus_client_js),
     PAGE("/inspector/apus/clock.js", SCRIPT, apus_clock_js),
     PAGE("/inspector/apus/connections.js", SCRIPT, apus_connections_js),
@@ -211,12 +243,13 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/page.js", SCRIPT, apus_page_js),
     PAGE("/inspector/apus/places.js", SCRIPT, apus_places_js),
     PAGE("/inspector/apus/refusal.js", SCRIPT, apus_refusal_js),
+    PAGE("/inspector/apus/reply-stream.js", SCRIPT, apus_reply_stream_js),
     PAGE("/inspector/apus/routes.js", SCRIPT, apus_routes_js),
     PAGE("/inspector/apus/session.js", SCRIPT, apus_session_js),
     PAGE("/inspector/apus/settings.js", SCRIPT, apus_settings_js),
     PAGE("/inspector/apus/siphash.js", SCRIPT, apus_siphash_js),
+    PAGE("/inspector/apus/ui-message.js", SCRIPT, apus_ui_message_js),
     PAGE("/inspector/bulk.js", SCRIPT, bulk_js),
-    PAGE("/inspector/census.js", SCRIPT, census_js),
     PAGE("/inspector/cluster-changes.js", SCRIPT, cluster_changes_js),
     PAGE("/inspector/cluster-node.js", SCRIPT, cluster_node_js),
     PAGE("/inspector/cluster-page.js", SCRIPT, cluster_page_js),
@@ -233,16 +266,23 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/json-view.js", SCRIPT, json_view_js),
     PAGE("/inspector/main.js", SCRIPT, main_js),
     PAGE("/inspector/menu.js", SCRIPT, menu_js),
+    PAGE("/inspector/metrics.js", SCRIPT, metrics_js),
+    PAGE("/inspector/node-activity.js", SCRIPT, node_activity_js),
     PAGE("/inspector/node.js", SCRIPT, node_js),
     PAGE("/inspector/operation-details.js", SCRIPT, operation_details_js),
     PAGE("/inspector/parts.js", SCRIPT, parts_js),
+    PAGE("/inspector/problem-list.js", SCRIPT, problem_list_js),
+    PAGE("/inspector/problems.js", SCRIPT, problems_js),
     PAGE("/inspector/route.js", SCRIPT, route_js),
+    PAGE("/inspector/scan.js", SCRIPT, scan_js),
     PAGE("/inspector/schema-form.js", SCRIPT, schema_form_js),
     PAGE("/inspector/sentence.js", SCRIPT, sentence_js),
     PAGE("/inspector/statuses.js", SCRIPT, statuses_js),
     PAGE("/inspector/style.css", STYLE, style_css),
     PAGE("/inspector/timeline.js", SCRIPT, timeline_js),
     PAGE("/inspector/timescale.js", SCRIPT, timescale_js),
+    PAGE("/inspector/tree-statuses.js", SCRIPT, tree_statuses_js),
+    PAGE("/inspector/tree-times.js", SCRIPT, tree_times_js),
     PAGE("/inspector/tree.js", SCRIPT, tree_js),
     PAGE("/inspector/view.js", SCRIPT, view_js),
     PAGE("/inspector/virtual-rows.js", SCRIPT, virtual_rows_js),

@@ -78,11 +78,11 @@ export class ActorDatabase extends View {
       h("label", "SQL",
         h("textarea", { rows: 4, spellcheck: "false", value: this.#sql, oninput, onkeydown })),
       check(this.#mayWrite, allow,
-        "It may change the database, in a turn of the actor; the actor's code is not told"),
+        "Allow writes (the actor's code is not notified)"),
       h("p.buttons",
         h("button", { class: this.#mayWrite ? "grave" : "main", disabled: this.#isBusy },
-          this.#mayWrite ? "Perform and change" : "Perform"),
-        h("span.quiet", "Ctrl and Enter")))
+          this.#mayWrite ? "Run and write" : "Run query"),
+        h("span.quiet", "Ctrl+Enter")))
   }
 
   #table() {
@@ -93,7 +93,7 @@ export class ActorDatabase extends View {
     return [
       h("p.quiet", { role: "status" }, `${several(rows.length, "row")} in ${time}`,
         rows.length > rowsMost && `, of which the first ${count(rowsMost)} are shown`),
-      h("div.wide", h("table",
+      h("div.wide", { tabindex: 0 }, h("table",
         h("thead", h("tr", columns.map(name => h("th", { scope: "col" }, name)))),
         h("tbody", rows.slice(0, rowsMost).map(row => h("tr", row.map(value =>
           h("td", { class: kind(value), title: cell(value) }, brief(cell(value), 300)))))))),

@@ -43,8 +43,8 @@ export class ActorEvents extends View {
     const names = this.#names
     return [
       this.#error && h("p.error", this.#error),
-      h("p.quiet", !names ? "…" : names.length === 0 ? "Actors of this kind send no events."
-        : `Listens to ${names.join(", ")}, from now on. The newest stands on top.`),
+      h("p.quiet", !names ? "Loading…" : names.length === 0 ? "This kind declares no events."
+        : `Subscribed to ${names.join(", ")}. The newest event is first.`),
       h("ol.events", this.#events.map(({ number, time, name, payload }) =>
         h("li", { key: number }, h("time", clock(time, now)), h("b", name), json(payload)))),
     ]

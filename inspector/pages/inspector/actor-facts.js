@@ -8,6 +8,8 @@ import { link } from "./route.js"
 import { View } from "./view.js"
 import { clock, count } from "./words.js"
 
+const relatedMax = 50
+
 /**
  * What an actor is and has, besides its run. Properties: `actor` as its node describes it; `command(name,
  * values)` opens a dialog.
@@ -15,13 +17,16 @@ import { clock, count } from "./words.js"
 export class ActorFacts extends View {
   /** @type {any} */
   actor
-  command = (name, values) => {}
+  /** The run's history. @type {readonly any[] | undefined} */
+  entries
+  /** @type {(name: string, values: object) => void} */
+  command = () => {}
   /** @type {any} */
   #home = "…"
 
   begin() {
     this.#find().then(home => { this.#home = home }, error => {
-      this.#home = error.is?.("cluster", "alone") ? "this node, which runs alone" : error.message
+      this.#home = error.is?.("cluster", "alone") ? "this node" : error.message
     }).finally(() => this.update())
   }
 
@@ -32,7 +37,7 @@ export class ActorFacts extends View {
     const partition = routes.partition(address)
     const owner = routes.owner(address)
     return h("a", { href: link({ page: "cluster", query: { partition: String(partition) } }) },
-      `partition ${partition}, ${owner ? `owned by node ${owner.node}` : "which has no owner now"}`)
+      `partition ${partition}, ${owner ? `owned by node ${owner.node}` : "without an owner"}`)
   }
 
   render() {
@@ -42,23 +47,45 @@ export class ActorFacts extends View {
       h("section", h("h2", "State"), json(state)),
       input !== undefined && h("section", h("h2", "Input"), json(input)),
       run?.output !== undefined && h("section", h("h2", "Result"), json(run.output)),
-      h("section", h("h2", "Messages that wait"), this.#queues(),
+      h("section", h("h2", "Queued messages"), this.#queues(),
         h("button", { onclick: () => this.command("send", {}) }, "Send a message…")),
-      undelivered && h("section", h("h2", "Could not be delivered"),
-        h("p.error", `${count(undelivered.count)} of its messages to other actors. The last ones:`),
+      undelivered && h("section", h("h2", "Undelivered messages"),
+        h("p.error", `${count(undelivered.count)} could not be delivered. The most recent:`),
         undelivered.last.map(({ at, to, queue, body, error }) => h("div.lost",
           h("p", `${clock(at, now)}, to `, actorLink(to), `, queue “${queue}”: `, h("b", error)),
           json(body)))),
-      h("section", h("h2", "Where it lives"), factList([
-        ["home", this.#home],
-        ["memory", awake ? "awake" : "asleep; it wakes when it is needed"],
-        ["created", clock(createdAt, now)]])),
-      run?.explanation && h("section", h("h2", "Why its run stands there"), h("p", run.explanation)),
-      run?.strikes && h("section", h("h2", "What its code did to its node"),
+      this.#schedules(now), this.#related(),
+      h("section", h("h2", "Placement"), factList([
+        ["Location", this.#home],
+        ["In memory", awake ? "yes" : "no (hibernated)"],
+        ["Created", clock(createdAt, now)]])),
+      run?.explanation && h("section", h("h2", "Run status"), h("p", run.explanation)),
+      run?.strikes && h("section", h("h2", "Traps and blocked threads"),
         h("ul", run.strikes.map(({ at, reason }) => h("li", `${clock(at, now)}: ${reason}`)))),
-      run?.steering && h("section", h("h2", "What people did"),
+      run?.steering && h("section", h("h2", "Management commands"),
         h("ol.log", [...run.steering].reverse().map(({ at, by, command, outcome }) => h("li",
-          h("time", clock(at, now)), " ", h("b", by ?? "somebody"), ` ${command}: ${outcome}`)))))
+          h("time", clock(at, now)), " ", h("b", by ?? "unknown"), ` ${command}: ${outcome}`)))))
+  }
+
+  /** @param {number} now */
+  #schedules(now) {
+    return this.actor.schedules && h("section", h("h2", "Schedules"),
+      h("ul.log", this.actor.schedules.map(({ name, action, comes, timeZone, next }) => h("li",
+        h("b", name),
+        ` calls ${action} (${[comes, timeZone].filter(Boolean).join(", ")}), next at ${clock(next, now)} `,
+        h("button.quiet", {
+          "aria-label": `Cancel schedule ${name}`,
+          onclick: () => this.command("unschedule", { schedule: name }),
+        }, "Cancel…")))))
+  }
+
+  /** The actors that the run has called, started or sent messages to. */
+  #related() {
+    const targets = [...new Set((this.entries ?? []).flatMap(entry => entry.to ?? []))]
+    return targets.length > 0 && h("section", h("h2", "Child runs and called actors"),
+      h("ul.log", targets.slice(-relatedMax).map(target => h("li", actorLink(target))),
+        targets.length > relatedMax
+          && h("li.quiet", `and ${count(targets.length - relatedMax)} earlier ones`)))
   }
 
   #queues() {

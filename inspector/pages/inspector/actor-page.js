@@ -2,22 +2,29 @@ import { commands, fits } from "./commands.js"
 import { openCommand } from "./command-dialog.js"
 import { h } from "./dom.js"
 import { menu } from "./menu.js"
-import { ask, client } from "./node.js"
-import { details } from "./operation-details.js"
-import { actorLink } from "./parts.js"
+import { ask, askTypes, client } from "./node.js"
+import { details, isRewindable } from "./operation-details.js"
+import { actorLink, badge } from "./parts.js"
 import { link, requestPath, toActor } from "./route.js"
+import { typesOf } from "./schema-form.js"
 import { explain } from "./sentence.js"
-import { groupOf, iconOf, wordOf } from "./statuses.js"
-import { grow } from "./tree.js"
+import { groupOf } from "./statuses.js"
+import { buildTree } from "./tree.js"
 import { View } from "./view.js"
 import { count, keyText } from "./words.js"
+import "./actor-chat.js"
 import "./actor-database.js"
 import "./actor-events.js"
 import "./actor-facts.js"
 import "./graph.js"
 import "./timeline.js"
 
-const views = { "": "Timeline", graph: "Graph", state: "Actor", events: "Events", database: "Database" }
+const views = {
+  "": "Timeline", graph: "Graph", chat: "Conversation", state: "State", events: "Events",
+  database: "Database",
+}
+
+const stepChoicesMax = 500
 
 /** What lets a run go on that waits for people. */
 const helps = ["send", "recover", "resume", "release"]
@@ -29,17 +36,24 @@ export class ActorPage extends View {
   query = /** @type {Record<string, string>} */ ({})
   /** @type {any} */
   #sight = {}
-  #tree = /** @type {import("./tree.js").Operation | undefined} */ (undefined)
+  #tree = /** @type {import("./tree.js").Tree | undefined} */ (undefined)
   /** How long it took to make the tree, and when that was. */
   #growing = { end: 0, took: 0 }
   #isLate = false
   /** The history of the run before this one, if that is asked for. @type {any} */
   #previous
+  /** Whether the actor's kind runs an agent. */
+  #hasChat = false
 
   begin() {
     this.actor = client.actor(this.kind, this.key)
     this.tie(this.actor.observe(sight => this.#changed(sight), { history: true }))
     this.tick()
+    askTypes()?.then(document => {
+      const actions = typesOf(document, this.kind)?.actions
+      this.#hasChat = ["uiMessages", "prompt", "stop", "approve"].every(name => actions?.has(name))
+      this.update()
+    })
     document.title = `${this.kind} ${keyText(this.key)}`
   }
 
@@ -57,7 +71,7 @@ export class ActorPage extends View {
 
   #grow() {
     const begun = performance.now()
-    this.#tree = grow(this.#sight.actor?.run, this.#sight.entries ?? [])
+    this.#tree = buildTree(this.#sight.actor?.run, this.#sight.entries ?? [])
     this.#isLate = false
     this.#growing = { end: performance.now(), took: performance.now() - begun }
     this.update()
@@ -72,7 +86,7 @@ export class ActorPage extends View {
       question().then(
         ({ entries }) => {
           const { previous } = this.#sight.actor.run
-          this.#previous.tree = grow({ ...previous, since: previous?.endedAt }, entries)
+          this.#previous.tree = buildTree({ ...previous, since: previous?.endedAt }, entries)
         },
         error => { this.#previous.error = error },
       ).finally(() => this.update())
@@ -86,10 +100,11 @@ export class ActorPage extends View {
       h("span.key", keyText(this.key)))
     if (!actor) return h("header.head", title, error ? h("p.error", error.message) : this.#absent(isKnown))
     const view = this.query.view ?? (actor.run ? "" : "state")
-    const tabs = Object.entries(views).filter(([name]) => actor.run || !["", "graph"].includes(name))
+    const tabs = Object.entries(views).filter(([name]) =>
+      name === "chat" ? this.#hasChat : actor.run || !["", "graph"].includes(name))
     return [
       this.#head(title, actor, error),
-      h("nav.tabs", { "aria-label": "Parts of the actor" }, tabs.map(([name, text]) => h("a", {
+      h("nav.tabs", { "aria-label": "Views of the actor" }, tabs.map(([name, text]) => h("a", {
         href: toActor(this, { ...this.query, view: name, run: "" }),
         "aria-current": name === view && "page",
       }, text, name === "state" && waiting(actor)))),
@@ -98,9 +113,9 @@ export class ActorPage extends View {
   }
 
   #absent(isKnown) {
-    if (!isKnown) return h("p.lead", "…")
-    return [h("p.lead", "There is no such actor. It comes into being when it is called."),
-      h("p.buttons", h("button.main", { onclick: () => this.#begin("create") }, "Create it…"))]
+    if (!isKnown) return h("p.lead", "Loading…")
+    return [h("p.lead", "This actor does not exist. Its first call creates it."),
+      h("p.buttons", h("button.main", { onclick: () => this.#begin("create") }, "Create…"))]
   }
 
   /** What the run waits for, and what can be done. */
@@ -111,11 +126,10 @@ export class ActorPage extends View {
     const others = Object.keys(commands).filter(name =>
       fits(name, status) && !offers.some(offer => offer.startsWith(name)))
     return h("header.head", { class: groupOf(status) },
-      h("div.title",
-        h("span.badge", { class: groupOf(status) }, `${iconOf(status)} ${wordOf(status)}`), title),
+      h("div.title", badge(status), title),
       h("p.lead", h("b", said.text), " ", said.end, said.to && [" ", actorLink(said.to)]),
       said.detail && h("p.error", said.detail),
-      error && client.online && h("p.notice", "The node does not tell more at the moment: ", error.message),
+      error && client.online && h("p.notice", "This page is not updating: ", error.message),
       h("div.buttons", offers.map(name => this.#offer(name)),
         menu("More", others.map(name => ({ name, title: `${commands[name].title}…` })),
           name => this.#begin(name))))
@@ -131,27 +145,30 @@ export class ActorPage extends View {
 
   #part(view, actor) {
     const command = (name, values) => this.#begin(name, values)
-    if (view === "state") return h("actor-facts", { ".actor": actor, ".command": command })
+    if (view === "chat") return h("actor-chat", { tabindex: 0, ".actor": this.actor })
+    if (view === "state") {
+      return h("actor-facts", { ".actor": actor, ".entries": this.#sight.entries, ".command": command })
+    }
     if (view === "events") return h("actor-events", { ".actor": this.actor })
     if (view === "database") return h("actor-database", { ".actor": this.actor })
     const select = at => location.replace(toActor(this, { ...this.query, at }))
     const props = { ".tree": this.tree, ".selected": this.query.at ?? "", ".select": select }
-    const chosen = this.query.at && find(this.tree, this.query.at)
+    const chosen = this.query.at && this.tree?.byPath.get(this.query.at)
     return h("div.work", { class: chosen && "chosen" },
       h("div.operations", this.#otherRun(actor.run),
         view === "graph" ? h("div.graph", h("run-graph", props)) : h("run-timeline", props)),
       chosen && h("aside", { "aria-label": "Operation" },
         h("button.close", { "aria-label": "Close", onclick: () => select("") }, "✕"),
-        details(chosen, Date.now(), command)))
+        details(chosen, Date.now(), this.query.run ? undefined : command)))
   }
 
   /** The way to the run before this one, and back. */
   #otherRun({ previous }) {
     const isPrevious = Boolean(this.query.run)
     if (!isPrevious && !previous) return undefined
-    return h("p.notice", isPrevious && "This is the run before. ",
+    return h("p.notice", isPrevious && "This is the previous run. ",
       h("a", { href: toActor(this, { ...this.query, run: isPrevious ? "" : "previous" }) },
-        isPrevious ? "Show the run of now" : "Show the run before this one"),
+        isPrevious ? "Show the current run" : "Show the previous run"),
       isPrevious && this.#previous?.error && ` ${this.#previous.error.message}`)
   }
 
@@ -161,20 +178,15 @@ export class ActorPage extends View {
     for (const entry of this.#sight.entries ?? []) {
       for (const message of entry.messages ?? []) bodies[message.queue] = message.body
     }
-    openCommand(this.actor, name, values, { bodies, input: this.#sight.actor?.input })
+    const recent = [...this.#tree?.byPath.values() ?? []].filter(isRewindable).slice(-stepChoicesMax)
+    const steps = [...new Set([values.step, ...recent.map(({ path }) => path)])].filter(Boolean)
+    openCommand(this.actor, name, values, { bodies, input: this.#sight.actor?.input, steps })
   }
 }
 
 const waiting = ({ queues }) => {
   const sum = Object.values(queues).reduce((a, b) => a + Number(b), 0)
-  return sum > 0 && h("span.count", { title: "messages that wait" }, count(sum))
-}
-
-/** @param {import("./tree.js").Operation | undefined} operation @param {string} path @returns {any} */
-function find(operation, path) {
-  if (!operation || operation.path === path) return operation
-  const next = operation.children.find(child => path === child.path || path.startsWith(`${child.path}/`))
-  return next && find(next, path)
+  return sum > 0 && h("span.count", { title: "Queued messages" }, count(sum))
 }
 
 customElements.define("actor-page", ActorPage)

@@ -1,38 +1,35 @@
-import { isNamed } from "./census.js"
 import { commands, fits } from "./commands.js"
 import { openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
 import { client } from "./node.js"
 import { check } from "./parts.js"
-import { toActor } from "./route.js"
-import { groupOf } from "./statuses.js"
+import { addressOf, toActor } from "./route.js"
 import { count, several } from "./words.js"
 
 /** So many commands are under way at a time. */
 const width = 4
 
 /**
- * Asks whether a command is to be given to all actors that a filter names, and does it, with progress.
+ * Confirms a command for many actors, applies it, and shows the progress.
  * @param {string} name of the command
- * @param {Record<string, string>} filter
- * @param {any[]} rows of the list
- * @param {boolean} isComplete whether these are all
+ * @param {any[]} rows descriptions of the actors
+ * @param {(actor: any) => boolean} isSelected checks an actor's current description before the command
+ * @param {boolean} isComplete whether `rows` has every actor that matches
  */
-export function openBulk(name, filter, rows, isComplete) {
+export function openBulk(name, rows, isSelected, isComplete) {
   const command = commands[name]
+  const [verb] = command.title.split(" ")
   const wanted = rows.filter(row => fits(name, row.run?.status))
   const typed = { by: person.name, reason: "", rollback: false }
   const progress = { changed: 0, same: 0, failed: /** @type {{ row: any, message: string }[]} */ ([]) }
   let phase = /** @type {"asking" | "working" | "over"} */ ("asking")
 
   const one = async row => {
-    const actor = client.actor(row.kind, row.parts)
+    const actor = client.actor(row.kind, row.key)
     try {
-      // What the filter named a while ago may do something else by now.
-      const status = (await actor.get()).run?.status
-      const isStill = fits(name, status)
-        && isNamed({ kind: row.kind, key: row.parts, group: groupOf(status) }, filter)
-      const outcome = isStill && await command.perform(actor, typed)
+      const current = await actor.get()
+      const applies = fits(name, current.run?.status) && isSelected(current)
+      const outcome = applies && await command.perform(actor, typed)
       if (outcome?.changed) progress.changed++
       else progress.same++
     } catch (error) { progress.failed.push({ row, message: error.message }) }
@@ -59,12 +56,12 @@ export function openBulk(name, filter, rows, isComplete) {
   }))
   const question = () => [
     h("p", command.says),
-    !isComplete && h("p.notice", "The list is not complete yet; what is found later stays as it is."),
-    h("ul.sample", wanted.slice(0, 5).map(row => h("li", row.address)),
+    !isComplete && h("p.notice", "More runs may match. This command applies only to the runs loaded so far."),
+    h("ul.sample", wanted.slice(0, 5).map(row => h("li", addressOf(row))),
       wanted.length > 5 && h("li", `and ${count(wanted.length - 5)} more`)),
     name === "cancel" && check(typed.rollback, checked => { typed.rollback = checked },
-      "Undo what their steps have done first"),
-    field("reason", "Reason, kept with each run"), field("by", "Your name, kept with each run"),
+      "Compensate completed steps first"),
+    field("reason", "Reason (stored with each run)"), field("by", "Your name (stored with each run)"),
   ]
   const report = close => {
     const { changed, same, failed } = progress
@@ -72,19 +69,19 @@ export function openBulk(name, filter, rows, isComplete) {
     return [
       h("progress", { value: done, max: wanted.length, "aria-label": "Progress" }),
       h("p", { role: "status" }, `${count(done)} of ${count(wanted.length)}: ${count(changed)} changed, `,
-        `${count(same)} had nothing to do, ${count(failed.length)} failed.`),
+        `${count(same)} unchanged, ${count(failed.length)} failed.`),
       h("ul.failures", failed.slice(0, 200).map(({ row, message }) => h("li",
-        h("a", { href: toActor({ kind: row.kind, key: row.parts }), onclick: close }, row.address),
+        h("a", { href: toActor(row), onclick: close }, addressOf(row)),
         `: ${message}`))),
     ]
   }
   const dialog = openDialog(close => [
-    h("h2", `${command.title} ${several(wanted.length, "run")}`),
+    h("h2", `${verb} ${several(wanted.length, "run")}`),
     phase === "asking" ? question() : report(close),
     h("p.buttons",
       h("button", { type: "button", onclick: close },
-        { asking: "Leave them", working: "Stop here", over: "Close" }[phase]),
+        { asking: "Close", working: "Stop", over: "Close" }[phase]),
       phase === "asking" && h("button", { class: command.isGrave ? "grave" : "main" },
-        `${command.title} ${count(wanted.length)}`)),
+        `${verb} ${count(wanted.length)}`)),
   ], { submit: begin, closed: () => { phase = "over" } })
 }

@@ -21,10 +21,10 @@ export function changes(before, after) {
     if (!old) tell(`${name} has joined.`)
     else if (old.state !== node.state) tell(`${name} is ${node.state}.`, node.state === "down")
     else if (old.gossip !== node.gossip && old.gossip !== "self" && node.gossip !== "self") {
-      tell(node.gossip === "alive" ? `${name} answers again.` : `${name} seems ${node.gossip}.`,
+      tell(node.gossip === "alive" ? `${name} is reachable again.` : `${name} is ${node.gossip}.`,
         node.gossip !== "alive")
     }
-    if (old && !old.draining && node.draining) tell(`${name} is being emptied.`)
+    if (old && !old.draining && node.draining) tell(`${name} is draining.`)
   }
   for (const id of known.keys()) tell(`Node ${id} has left.`)
 
@@ -43,11 +43,11 @@ export function changes(before, after) {
     if (old.state === "ok" && partition.state === "atRisk") atRisk++
   }
   const have = several(lost, "partition has", "partitions have")
-  if (lost > 0) tell(`${have} no owner: their actors wait.`, true)
-  for (const [way, number] of moves) tell(`${several(number, "partition")} went ${way}.`)
-  if (atRisk > 0) tell(`${several(atRisk, "partition lacks", "partitions lack")} a copy.`, true)
+  if (lost > 0) tell(`${have} no owner.`, true)
+  for (const [way, number] of moves) tell(`${several(number, "partition")} moved ${way}.`)
+  if (atRisk > 0) tell(`${several(atRisk, "partition is", "partitions are")} missing a replica.`, true)
   const isWhole = sight => sight.partitions.every(({ state }) => state === "ok")
-  if (!isWhole(before) && isWhole(after)) tell("All partitions have their owner and their copies.")
+  if (!isWhole(before) && isWhole(after)) tell("All partitions have an owner and all replicas.")
   return told
 }
 

@@ -8,16 +8,16 @@ export const isWell = ({ state, gossip }) => state === "up" && ["self", "alive"]
 /** A node in words. @param {any} node @param {boolean} isTeller whether it is the one that tells all this */
 export function drawNode(node, isTeller, now) {
   const { state, gossip, clientAddress, zone } = node
-  const seems = state === "up" && !isWell(node) ? `, seems ${gossip}` : ""
+  const seems = state === "up" && !isWell(node) ? ` (${gossip})` : ""
   return [
     h("h2", h("span.icon", { class: isWell(node) ? "ended" : "failed" }, isWell(node) ? "●" : "✕"),
-      ` Node ${node.node}`, isTeller && h("small", " tells this"),
-      node.draining && h("small", " is being emptied")),
+      ` Node ${node.node}`, isTeller && h("small", " (this node)"),
+      node.draining && h("small", " draining")),
     h("p.quiet", `${state}${seems} for ${since(node.since, now)}, `,
       state === "up" ? h("a", { href: `http://${clientAddress}/#/cluster` }, clientAddress) : clientAddress,
-      zone && `, zone ${zone}`, node.consensus === "voter" && ", votes"),
-    h("p", `owns ${count(node.owns)}, holds ${count(node.inSync)}`,
-      node.learns > 0 && `, copies ${count(node.learns)}`),
+      zone && `, zone ${zone}`, node.consensus === "voter" && ", voter"),
+    h("p", `Partitions: ${count(node.owns)} owned, ${count(node.inSync)} in sync`,
+      node.learns > 0 && `, ${count(node.learns)} catching up`),
   ]
 }
 
@@ -50,7 +50,8 @@ export function describe(partition) {
   const { state, epoch, inSync, learners } = partition
   const owner = ownerOf(partition)
   const list = nodes => nodes.length === 0 ? "none" : nodes.join(", ")
-  return h("p.notice", `Partition ${partition.partition} is ${state === "ok" ? "whole" : state}. `,
+  const condition = { ok: "healthy", atRisk: "missing a replica" }[state] ?? state
+  return h("p.notice", `Partition ${partition.partition} is ${condition}. `,
     `Owner: ${owner ? `node ${owner}` : "none"}, in epoch ${epoch}. `,
-    `Copies at nodes: ${list(inSync)}. Copies being made at: ${list(learners)}.`)
+    `In-sync replicas: ${list(inSync)}. Catching up: ${list(learners)}.`)
 }

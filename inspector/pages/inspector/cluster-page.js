@@ -58,10 +58,10 @@ export class ClusterPage extends View {
   render() {
     const sight = this.#sight
     const notice = this.#error && client.online
-      && h("p.notice", "The node does not tell it at the moment: ", this.#error.message)
+      && h("p.notice", "This page is not updating: ", this.#error.message)
     const problem = this.#problem
-      && h("header.head", { class: "failed" }, h("p.lead", h("b", this.#problem)), notice)
-    if (!sight) return problem || h("header.head", h("p.lead", "…"), notice)
+      && h("header.head", { class: "failed" }, h("h1.lead", this.#problem), notice)
+    if (!sight) return problem || h("header.head", h("h1.lead", "Loading…"), notice)
     if (!sight.nodes) return problem || this.#alone(sight, notice)
     const { nodes, partitions } = sight
     const now = Date.now()
@@ -74,39 +74,40 @@ export class ClusterPage extends View {
         drawNode(node, node.node === sight.cluster.node, now),
         drawPartitions(node.node, partitions, { chosen, choose, isFresh })))),
       partitions.filter(({ partition }) => String(partition) === chosen).map(describe),
-      h("section.log", h("h2", "What happened while you looked"),
-        this.#log.length === 0 && h("p.quiet", "Nothing yet."),
+      h("section.log", h("h2", "Events since you opened this page"),
+        this.#log.length === 0 && h("p.quiet", "None yet."),
         h("ol", { "aria-live": "polite" }, this.#log.map(({ time, text, isTrouble }) =>
           h("li", { class: isTrouble && "trouble" }, h("time", clock(time, now)), ` ${text}`)))),
     ]
   }
 
   #head({ cluster, nodes, partitions }, notice) {
-    const up = nodes.filter(({ state }) => state === "up").length
+    const up = nodes.filter(isWell).length
     const atRisk = partitions.filter(({ state }) => state === "atRisk").length
     const away = partitions.filter(({ state }) => state !== "ok" && state !== "atRisk").length
-    const isWhole = up === nodes.length && atRisk + away === 0
+    const isHealthy = up === nodes.length && atRisk + away === 0
     const all = several(nodes.length, "node")
-    const copies = several(cluster.replicationFactor, "copy", "copies")
-    return h("header.head", { class: away > 0 ? "failed" : atRisk > 0 && "retrying" },
-      h("p.lead", h("b", isWhole ? `All is well with ${all}. ` : `${up} of ${all} up. `),
-        away > 0 && `${several(away, "partition has", "partitions have")} no owner: their actors wait. `,
-        atRisk > 0 && `${several(atRisk, "partition lacks", "partitions lack")} a copy; their actors go on. `,
-        `There are ${several(partitions.length, "partition")}, with ${copies} of each.`),
+    const isStale = this.#error || cluster.isOutdated
+    const headline = isStale ? "The cluster's status may be out of date."
+      : isHealthy ? `All is well with ${all}.` : `${up} of ${all} up and reachable.`
+    return h("header.head", { class: away > 0 ? "failed" : isHealthy && !isStale ? "ended" : "retrying" },
+      h("h1.lead", headline),
+      h("p", away > 0
+        && `${several(away, "partition has", "partitions have")} no owner, so their actors are unavailable. `,
+        atRisk > 0 && `${several(atRisk, "partition is", "partitions are")} missing a replica. `,
+        `${several(partitions.length, "partition")}, replication factor ${cluster.replicationFactor}.`),
       notice)
   }
 
   #alone({ cluster, status }, notice) {
     return [
-      h("header.head", h("p.lead", h("b", "This node runs alone. "),
-        "To share its actors with others it has to be started as a member of a cluster."),
-      h("p.quiet", cluster.message), notice),
+      h("header.head", h("h1.lead", "This is a single node."), h("p.quiet", cluster.message), notice),
       h("div.alone", factList([
-        ["up since", clock(status.startedAt, Date.now())],
-        ["actors in memory", count(status.actorsAwake)],
-        ["partitions", count(status.partitions)],
-        ["steps performed", count(status.steps)],
-        ["requests answered", count(status.requests)],
+        ["Started", clock(status.startedAt, Date.now())],
+        ["Actors in memory", count(status.actorsAwake)],
+        ["Partitions", count(status.partitions)],
+        ["Steps", count(status.steps)],
+        ["Requests", count(status.requests)],
       ])),
     ]
   }

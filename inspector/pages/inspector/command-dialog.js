@@ -4,7 +4,7 @@ import { openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
 import { json } from "./json-view.js"
 import { askTypes } from "./node.js"
-import { begin, typesOf, valueOf } from "./schema-form.js"
+import { approvalField, begin, typesOf, valueOf } from "./schema-form.js"
 
 /** Commands that are given again and again, with other values. */
 const repeated = ["send", "call"]
@@ -14,8 +14,8 @@ const repeated = ["send", "call"]
  * @param {any} actor of the client
  * @param {string} name of the command
  * @param {Record<string, any>} values to begin with
- * @param {{ bodies: Record<string, any>, input?: any }} known the last message of each queue, and the input
- *   of the run
+ * @param {{ bodies: Record<string, any>, input?: any, steps: string[] }} known the last message of each
+ *   queue, the run's input, and the paths to which the run can be rewound
  */
 export async function openCommand(actor, name, values, known) {
   const command = commands[name]
@@ -47,6 +47,7 @@ export async function openCommand(actor, name, values, known) {
     dialog.draw()
   }
   const needsPreview = () => name === "rewind" && outcome.preview === undefined
+  const decisionField = () => name === "send" && draft ? approvalField(draft, typed.queue) : undefined
   const isOver = () => outcome.answer !== undefined && !repeated.includes(name)
 
   const perform = async () => {
@@ -69,24 +70,34 @@ export async function openCommand(actor, name, values, known) {
     if (name === "call") typed.action ??= all[0]
     propose()
   }
-  offer([...membersOf(name, types)?.keys() ?? []])
+  offer(name === "rewind" ? ["", ...known.steps] : [...membersOf(name, types)?.keys() ?? []])
   const dialog = openDialog(close => {
     const { answer, error, preview, isBusy } = outcome
+    const decision = decisionField()
+    const decide = approved => () => {
+      if (!draft) return
+      draft = { ...draft,
+        typed: draft.typed.map((text, index) => index === decision ? String(approved) : text) }
+      perform()
+    }
     const isUnconfirmed = name === "destroy" && typed.confirm !== String(actor)
     return [
       h("h2", command.title), h("p.address", String(actor)), h("p", command.says),
-      fieldsOf(command, typed, set, names, draft, edit),
-      preview && h("p.preview", `It will do this: ${preview}.`),
+      fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
+      preview && h("p.preview", `Preview: ${preview}.`),
       error && h("p.error", { role: "alert" }, error),
       answer && told(name, answer.value),
       h("p.buttons",
-        h("button", { type: "button", onclick: close }, answer ? "Close" : "Leave it"),
-        !isOver() && h("button", {
+        h("button", { type: "button", onclick: close }, "Close"),
+        decision !== undefined && [["Approve", true], ["Reject", false]].map(([label, approved]) =>
+          h("button", { type: "button", disabled: isBusy, onclick: decide(approved) }, label)),
+        !isOver() && decision === undefined && h("button", {
           class: command.isGrave && !needsPreview() ? "grave" : "main", disabled: isBusy || isUnconfirmed,
-        }, isBusy ? "…" : needsPreview() ? "See what it will do" : command.title)),
+        }, isBusy ? "…" : needsPreview() ? "Preview" : command.title)),
     ]
-  }, { submit: perform })
-  if (!types) askNames(actor, name).then(all => {
+    // An approval is sent only by its two buttons, not by the Enter key.
+  }, { submit: () => { if (decisionField() === undefined) perform() } })
+  if (part && !types) askNames(actor, name).then(all => {
     offer(all)
     dialog.draw()
   })
@@ -109,17 +120,17 @@ function draftFor(name, typed, types, known) {
 /** Why a command was not performed. */
 function complaint(name, error) {
   const isUnknown = name !== "call" && error.is?.("actor", "action_not_found")
-  return isUnknown ? "The node does not know this command; a newer one does." : error.message
+  return isUnknown ? "This node does not support the command. Upgrade the node." : error.message
 }
 
 /** What has come of a command. */
 function told(name, answer) {
-  if (name === "call") return [h("h3", "Answer"), json(answer ?? null)]
+  if (name === "call") return [h("h3", "Result"), json(answer ?? null)]
   const say = {
-    send: () => `The message is in the queue, as number ${answer}.`,
-    destroy: () => "The actor is gone.",
-    create: () => answer ? "The actor is there." : "It was there already.",
-  }[name] ?? (() => `${answer.changed ? "Done" : "Nothing to do"}: ${answer.detail}.`)
+    send: () => `Message ${answer} was added to the queue.`,
+    destroy: () => "The actor was destroyed.",
+    create: () => answer ? "The actor was created." : "The actor already exists.",
+  }[name] ?? (() => `${answer.changed ? "Done" : "No change"}: ${answer.detail}.`)
   return h("p.outcome", { role: "status" }, say())
 }
 

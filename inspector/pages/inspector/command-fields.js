@@ -5,11 +5,10 @@ import { turn } from "./schema-form.js"
 /** @typedef {import("./schema-form.js").Draft} Draft */
 
 const labels = {
-  action: "Action", body: "Message", by: "Your name, kept with the run",
-  confirm: "To confirm, type the address above", delay: "Not before so many seconds", input: "Input",
-  priority: "Priority, 0 to 9", queue: "Queue", reason: "Reason, kept with the run",
-  step: "Step, by its path in the history",
-  rollback: "Undo what its steps have done first, the last one first, as far as the code says how",
+  action: "Action", body: "Message", by: "Your name (stored with the run)",
+  confirm: "To confirm, type the address above", delay: "Delay in seconds", input: "Input",
+  priority: "Priority (0 to 9)", queue: "Queue", reason: "Reason (stored with the run)", schedule: "Schedule",
+  step: "Step", rollback: "Compensate completed steps first, in reverse order",
 }
 const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", min: 0, max: 9 } }
 
@@ -18,7 +17,7 @@ const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", 
  * @param {import("./commands.js").Command} command
  * @param {Record<string, any>} typed
  * @param {(name: string, value: any) => void} set
- * @param {string[]} names of the actor's queues or actions, as far as they are known
+ * @param {string[]} names of the actor's queues, actions or steps, as far as they are known
  * @param {Draft | undefined} draft of the message or the input, if there is to be one
  * @param {(draft: Draft) => void} change
  */
@@ -33,9 +32,9 @@ export function fieldsOf({ fields }, typed, set, names, draft, change) {
     const value = typed[name] ?? ""
     if (name === "rollback") return check(Boolean(value), checked => set(name, checked), labels[name])
     const onchange = event => set(name, event.target.value)
-    if (["queue", "action"].includes(name) && names.length > 0) {
+    if (["queue", "action", "step"].includes(name) && names.length > 0) {
       return h("label", labels[name], h("select", { name, onchange }, names.map(option =>
-        h("option", { value: option, selected: option === value }, option))))
+        h("option", { value: option, selected: option === value }, option || "Choose…"))))
     }
     return h("label", labels[name],
       h("input", { name, value, autocomplete: "off", oninput: onchange, ...limits[name] }))
@@ -49,7 +48,7 @@ export function fieldsOf({ fields }, typed, set, names, draft, change) {
  * @param {(draft: Draft) => void} change
  */
 function valueFields(draft, title, change) {
-  const { fields, typed, text, isJSON, error } = draft
+  const { fields, typed, text, isJSON, error, hidden } = draft
   const edit = changes => change({ ...draft, error: undefined, ...changes })
   const flip = event => {
     const next = turn(draft)
@@ -57,17 +56,17 @@ function valueFields(draft, title, change) {
     event.target.checked = next.isJSON
     change(next)
   }
-  const isObject = !isJSON && fields?.[0].name !== undefined
+  const isObject = !isJSON && fields?.some((field, place) => field.name !== undefined && place !== hidden)
   return [
     isObject && h("legend", title),
     isJSON
       ? h("label", `${title}, as JSON`, h("textarea", {
         rows: 5, spellcheck: "false", value: text, oninput: event => edit({ text: event.target.value }),
       }))
-      : fields?.map((field, place) => fieldFor(field, title, typed[place],
+      : fields?.map((field, place) => place !== hidden && fieldFor(field, title, typed[place],
         value => edit({ typed: typed.map((old, index) => index === place ? value : old) }))),
     fields && h("label.check", { key: "turn" },
-      h("input", { type: "checkbox", checked: isJSON, onchange: flip }), "as JSON"),
+      h("input", { type: "checkbox", checked: isJSON, onchange: flip }), "Edit as JSON"),
     error && h("p.error", { role: "alert" }, error),
   ]
 }
@@ -76,7 +75,7 @@ function valueFields(draft, title, change) {
 function fieldFor({ name, choices, isOptional }, title, value, set) {
   const label = name ?? title
   const onchange = event => set(event.target.value)
-  return h("label", label, isOptional && h("small", " may stay empty"), choices
+  return h("label", label, isOptional && h("small", " (optional)"), choices
     ? h("select", { onchange }, ["", ...choices].map(choice =>
       h("option", { value: choice, selected: choice === value }, choice)))
     : h("input", { value, autocomplete: "off", oninput: onchange }))

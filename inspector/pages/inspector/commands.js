@@ -18,78 +18,84 @@ const who = ({ by, reason }) => ({ by: by || undefined, reason: reason || undefi
 export const commands = {
   create: {
     title: "Create",
-    says: "Brings the actor into being. If its kind has a run, that begins now.",
+    says: "Creates the actor and starts its run, if its kind has one.",
     fields: ["input"],
     perform: (actor, { input }) => actor.create(input),
   },
   send: {
     title: "Send a message",
-    says: "Puts a message into one of the actor's queues. The run takes it when its code asks for one.",
+    says: "Adds a message to one of the actor's queues.",
     fields: ["queue", "body", "delay", "priority"],
     perform: (actor, { queue, body, delay, priority }) =>
       actor.send(queue, body, { delayMs: Number(delay || 0) * 1_000, priority: Number(priority || 0) }),
   },
   call: {
     title: "Call an action",
-    says: "Performs an action or a query of the actor and shows the answer. An action may change the actor.",
+    says: "Calls an action or a query and shows the result. An action can change the actor.",
     fields: ["action", "input"],
     perform: (actor, { action, input }) => actor.call(action, input),
   },
   pause: {
     title: "Pause",
-    says: "Cuts off the attempt that is under way, which uses up no retry, and lets nothing new begin. "
-      + "The actor still answers and takes messages; times go on.",
+    says: "Interrupts the current attempt without using a retry, and starts no new operations. "
+      + "The actor still handles calls and receives messages, and its timers keep running.",
     fields: ["reason"], fits: going,
     perform: (actor, values) => actor.pause(who(values)),
   },
   resume: {
     title: "Resume",
-    says: "Lets the run go on where it stands. What was due meanwhile is due at once.",
+    says: "Continues the run. Timers that expired during the pause fire immediately.",
     fields: ["reason"], fits: ["paused"],
     perform: (actor, values) => actor.resume(who(values)),
   },
   recover: {
     title: "Recover",
-    says: "Lets the run go on from where it failed or stalled, with fresh attempts for the steps that had "
-      + "used up theirs. Steps that have completed are not performed again.",
+    says: "Continues the run from where it failed or stalled, with new attempts for failed steps. "
+      + "Completed steps are not repeated.",
     fields: ["reason"], fits: ["failed", "stalled", "quarantined"],
     perform: (actor, values) => actor.recover(who(values)),
   },
   cancel: {
-    title: "Cancel",
-    says: "Ends the run for good; its code hears of it. The actor and its state stay.",
+    title: "Cancel run",
+    says: "Ends the run permanently. The actor and its state are kept.",
     fields: ["rollback", "reason"], isGrave: true, fits: [...going, "paused", "stalled", "quarantined"],
     perform: (actor, values) => actor.cancel({ ...who(values), rollback: Boolean(values.rollback) }),
   },
   rewind: {
     title: "Rewind to a step",
-    says: "Lets the run go back to a step. That step and all after it are performed again.",
+    says: "Executes a step and everything after it again. Completed steps are not compensated.",
     fields: ["step", "reason"], isGrave: true,
     perform: (actor, values) => actor.rewind(values.step, { ...who(values), preview: values.preview }),
   },
   restart: {
     title: "Restart",
-    says: "Lets the run begin again from its top, and performs all steps again. The actor keeps its state, "
-      + "and the history of the run before this one.",
+    says: "Starts the run again from the beginning and repeats all steps. The actor keeps its state "
+      + "and the previous run's history.",
     fields: ["input", "reason"], isGrave: true,
     perform: (actor, values) => actor.restart({ ...who(values), input: values.input }),
   },
   park: {
     title: "Park",
-    says: "Lets none of the actor's code run until it is released, neither its run nor its actions. "
+    says: "Stops all of the actor's code, including its run and actions, until you release the actor. "
       + "Messages wait in its queues.",
     fields: ["reason"],
     perform: (actor, values) => actor.park(who(values)),
   },
   release: {
     title: "Release",
-    says: "Lets the code of the parked or quarantined actor run again.",
+    says: "Allows the code of a parked or quarantined actor to run again.",
     fields: ["reason"], fits: ["parked", "quarantined"],
     perform: (actor, values) => actor.release(who(values)),
   },
+  unschedule: {
+    title: "Cancel schedule",
+    says: "Removes the schedule, so that its action is not started again.",
+    fields: ["schedule", "reason"], isGrave: true,
+    perform: (actor, values) => actor.unschedule(values.schedule, who(values)),
+  },
   destroy: {
     title: "Destroy",
-    says: "Ends the actor and deletes its state, history, messages and database. Nothing brings them back.",
+    says: "Deletes the actor with its state, history, messages and database. This cannot be undone.",
     fields: ["confirm"], isGrave: true,
     perform: actor => actor.destroy(),
   },
@@ -105,7 +111,7 @@ export const forMany = ["recover", "resume", "pause", "cancel", "release", "park
  */
 export function fits(name, status) {
   const { fits } = commands[name]
-  if (name === "create") return false
+  if (name === "create" || name === "unschedule") return false
   if (name === "park") return status !== "parked" && status !== "quarantined"
   if (["rewind", "restart"].includes(name)) return ![undefined, "parked", "quarantined"].includes(status)
   return !fits || fits.includes(status ?? "")

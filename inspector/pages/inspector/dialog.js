@@ -20,6 +20,7 @@ export function openDialog(describe, { submit, closed = () => {} }) {
   }
   document.body.append(dialog)
   draw()
+  dialog.setAttribute("aria-label", dialog.querySelector("h2")?.textContent ?? "")
   dialog.showModal()
   return { draw, close }
 }

@@ -1,6 +1,7 @@
 // The rows of a timeline: the operations of a run without those that nobody needs to see.
 
-import { isFork } from "./tree.js"
+import { wordOf } from "./statuses.js"
+import { isFork } from "./tree-statuses.js"
 import { count, several } from "./words.js"
 
 /** @typedef {import("./tree.js").Operation} Operation */
@@ -12,6 +13,7 @@ import { count, several } from "./words.js"
  * @property {string} label
  * @property {Operation} [operation] absent for a group
  * @property {Operation[]} [group] operations that are folded into one row
+ * @property {{ start?: number, end?: number }} [period] the time that a group covers
  * @property {boolean} [isOpen] absent if there is nothing to open
  */
 
@@ -38,7 +40,8 @@ export function fold(root, chosen, selected = "") {
       }
       const key = `${scope.path}/\0${firstOf(scope, item)}`
       const isOpen = chosen.get(key) ?? false
-      rows.push({ key, depth, label: groupLabel(scope, item), group: item, isOpen })
+      rows.push({ key, depth, label: groupLabel(scope, item), group: item, period: periodOf(scope, item),
+        isOpen })
       if (isOpen) for (const operation of item) add(operation, depth + 1)
     }
   }
@@ -95,7 +98,8 @@ function grouped({ children, kind, path }, chosen, selected) {
   const isShown = chosen.get(`${path}/\0${firstKey}`)
   for (const child of children) {
     const isLookedAt = !isShown && (selected === child.path || selected.startsWith(`${child.path}/`))
-    if (child.failures === 0 && !child.isLive && !isLookedAt) fine.push(child)
+    const isPlain = child.status === "completed" && child.failures === 0 && !child.isLive && !child.isWinner
+    if (isPlain && !isLookedAt) fine.push(child)
     else {
       end()
       items.push(child)
@@ -109,21 +113,78 @@ function grouped({ children, kind, path }, chosen, selected) {
 const firstKey = "first"
 const firstOf = (scope, group) => group[0] === scope.children[0] ? firstKey : group[0].name
 
+/**
+ * The first group of a loop also represents the iterations that the history has dropped.
+ * @param {Operation} scope
+ * @param {Operation[]} group
+ */
+function periodOf(scope, group) {
+  const startsWithScope = scope.kind !== "loop" || firstOf(scope, group) === firstKey
+  const end = group.reduce((latest, { end = 0 }) => Math.max(latest, end), 0)
+  return { start: startsWithScope ? scope.start : group[0].start, end: end || undefined }
+}
+
 /** @param {Operation} scope @param {Operation[]} group */
 export function groupLabel(scope, group) {
   const retries = group.reduce((sum, { retries }) => sum + retries, 0)
-  const rest = retries > 0 ? `, with ${several(retries, "retry", "retries")}` : ""
-  if (scope.kind !== "loop") return `${several(group.length, "branch", "branches")} fine${rest}`
+  const rest = retries > 0 ? `, ${several(retries, "retry", "retries")}` : ""
+  if (scope.kind !== "loop") return `${several(group.length, "branch", "branches")}${rest}`
   const first = firstOf(scope, group) === firstKey ? 0 : numberOf(group[0])
   const last = numberOf(group[group.length - 1])
-  if (first === last) return `iteration ${count(first + 1)} fine${rest}`
-  return `iterations ${count(first + 1)} to ${count(last + 1)} fine${rest}`
+  if (first === last) return `iteration ${count(first + 1)}${rest}`
+  return `iterations ${count(first + 1)} to ${count(last + 1)}${rest}`
 }
 
-/** What people read for an operation. @param {Operation} operation */
-export function labelOf({ kind, name, path }) {
+/**
+ * The display name of an operation.
+ * @param {Operation} operation
+ */
+export function labelOf({ kind, name, path, entry }) {
   if (kind === "iteration") return `iteration ${count(Number(name.slice(1)) + 1)}`
-  if (kind === "rollback") return `undo ${path.split("/").at(-2)}`
-  if (kind === "completion") return "answer the sender"
+  if (kind === "rollback") return `compensate ${(entry?.segments ?? path.split("/")).at(-2)}`
+  if (kind === "completion") return "reply to the sender"
   return name
+}
+
+const kindLabels = {
+  next: "message", fork: "parallel", rollback: "", iteration: "", scope: "", wait: "", completion: "",
+}
+
+/**
+ * The kind of an operation with its progress or outcome, such as "race, won by bid".
+ * @param {Operation} operation
+ */
+export function captionOf({ kind, status, children, entry, open, isWinner }) {
+  if (kind === "branch") return isWinner ? "★ winner" : status === "cancelled" ? "cancelled branch" : "branch"
+  if (kind === "rollback" && ["ready", "unused"].includes(status)) return wordOf(status)
+  const winner = kind === "race" && children.find(child => child.isWinner)
+  if (winner) return `race, won by ${winner.name}`
+  if (kind === "race" || kind === "join") {
+    const total = open?.branchCount ?? children.length
+    if (kind === "race" || children.some(child => !child.status)) return `${kind} of ${count(total)}`
+    const completed = children.filter(child => child.status === "completed")
+    return `join, ${count(completed.length)} of ${count(total)} done`
+  }
+  if (kind === "loop" && children.length > 0) {
+    return `loop, ${several(numberOf(children[children.length - 1]) + 1, "iteration")}`
+  }
+  const attempts = open?.attempts ?? entry?.attempts
+  return [kindLabels[kind] ?? kind, attempts > 1 && `${count(attempts)} attempts`].filter(Boolean).join(", ")
+}
+
+/**
+ * Whether a failure originated in this operation, not in one of its children.
+ * @param {Operation} [operation]
+ */
+export const isFailureOrigin = operation => operation !== undefined
+  && operation.failures > operation.children.reduce((sum, child) => sum + child.failures, 0)
+
+/**
+ * Whether a view should open at this operation: the selected one, or else a failure or one in progress.
+ * @param {Operation | undefined} operation
+ * @param {string} selected a path, or empty
+ */
+export function isFocusOf(operation, selected) {
+  if (!operation || selected) return operation?.path === selected
+  return isFailureOrigin(operation) || operation.isLive && !operation.children.some(child => child.isLive)
 }

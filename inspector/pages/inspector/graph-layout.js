@@ -1,9 +1,8 @@
-// Where the operations of a run stand in its graph: one below the other as the code goes, branches side by
-// side,
-// scopes around what is in them.
+// Positions the operations of a run: sequences from top to bottom, branches side by side, and scopes as
+// frames around their contents. Branches wrap into rows if they do not fit the available width.
 
 import { groupLabel, itemsOf, labelOf } from "./folding.js"
-import { isFork } from "./tree.js"
+import { isFork } from "./tree-statuses.js"
 
 /** @typedef {import("./tree.js").Operation} Operation */
 
@@ -14,8 +13,8 @@ import { isFork } from "./tree.js"
  * @property {number} width
  * @property {number} height
  * @property {string} label
- * @property {Operation} [operation] absent for several in one
- * @property {boolean} [isScope] others stand in it
+ * @property {Operation} [operation] absent for a group of operations
+ * @property {boolean} [isScope] whether the box contains other boxes
  */
 
 /** @typedef {{ from: [number, number], to: [number, number] }} Edge */
@@ -23,116 +22,164 @@ import { isFork } from "./tree.js"
  * @typedef {object} Layout
  * @property {number} width
  * @property {number} height
- * @property {number} spine where the line from above comes in, and the one below begins
+ * @property {number} spine the x position at which edges enter and leave
  * @property {Box[]} boxes
  * @property {Edge[]} edges
  */
+/**
+ * The width available to a part, and the remaining number of boxes.
+ * @typedef {{ width: number, budget: { left: number } }} Room
+ */
 
-const box = { width: 216, height: 40 }
-const gap = { x: 20, y: 24 }
-const scope = { side: 12, top: 30, bottom: 12 }
-/** A longer sequence is shown by its end and by what is not fine. */
-const sequenceMost = 24
-/** Boxes in all; the timeline has the rest. */
-const boxesMost = 2_000
+const box = { width: 216, widthMin: 140, height: 40 }
+const gap = { x: 20, y: 24, margin: 12 }
+const frame = { side: 10, top: 44, bottom: 10 }
+/** The successful middle of a longer sequence is collapsed. */
+const sequenceMax = 24
+const scopesMax = 2_000
 
-/** @param {Operation} root @returns {Layout} */
-export function layout(root) {
-  const budget = { left: boxesMost }
-  const inner = stack(root, budget)
-  return shifted(inner, gap.x, gap.x, { width: inner.width + 2 * gap.x, height: inner.height + 2 * gap.x })
+/** @param {Operation} root @param {number} [width] available, in pixels @returns {Layout} */
+export function layout(root, width = Infinity) {
+  const { margin } = gap
+  const inner = sequence(root, { width: width - 2 * margin, budget: { left: scopesMax } })
+  return shifted(inner, margin, margin,
+    { width: inner.width + 2 * margin, height: inner.height + 2 * margin })
 }
 
-/** What is in a scope, one below the other. @param {Operation} parent @returns {Layout} */
-function stack(parent, budget) {
+/** @param {Operation} parent @param {Room} room @returns {Layout} */
+function sequence(parent, room) {
   const all = itemsOf(parent)
-  const parts = shortened(all).map(item => Array.isArray(item)
-    ? leaf(all.includes(item) ? groupLabel(parent, item) : `${item.length} operations`) : place(item, budget))
-  const spine = parts.reduce((most, part) => Math.max(most, part.spine), 0)
-  const width = spine + parts.reduce((most, part) => Math.max(most, part.width - part.spine), 0)
+  const items = collapse(all)
+  const parts = items.map(item => Array.isArray(item)
+    ? leaf(all.includes(item) ? groupLabel(parent, item) : `${item.length} operations`, room)
+    : place(item, room))
+  let spine = parts.reduce((most, part) => Math.max(most, part.spine), 0)
+  let width = spine + parts.reduce((most, part) => Math.max(most, part.width - part.spine), 0)
+  // Aligning the spines of asymmetric parts takes more width than the widest part needs.
+  const isCentered = width > room.width
+  if (isCentered) {
+    width = parts.reduce((most, part) => Math.max(most, part.width), 0)
+    spine = width / 2
+  }
   /** @type {Layout} */
   const whole = { width, height: 0, spine, boxes: [], edges: [] }
+  let previous = spine
   parts.forEach((part, index) => {
+    const x = isCentered ? (width - part.width) / 2 : spine - part.spine
+    const item = items[index]
     if (index > 0) {
-      whole.edges.push({ from: [spine, whole.height], to: [spine, whole.height + gap.y] })
+      const follows = Array.isArray(item) || !item.open?.isDetached
+      if (follows) {
+        whole.edges.push({ from: [previous, whole.height], to: [x + part.spine, whole.height + gap.y] })
+      }
       whole.height += gap.y
     }
-    add(whole, shifted(part, spine - part.spine, whole.height))
+    append(whole, shifted(part, x, whole.height))
     whole.height += part.height
+    previous = x + part.spine
   })
   return whole
 }
 
-/** Long sequences without those in the middle that are fine. */
-function shortened(items) {
-  if (items.length <= sequenceMost) return items
+/** Groups the uneventful operations in the middle of a long sequence. */
+function collapse(items) {
+  if (items.length <= sequenceMax) return items
   const kept = []
-  let fine = []
-  const end = () => {
-    if (fine.length > 2) kept.push(fine)
-    else kept.push(...fine)
-    fine = []
+  let group = []
+  const endGroup = () => {
+    if (group.length > 2) kept.push(group)
+    else kept.push(...group)
+    group = []
   }
   items.forEach((item, index) => {
-    const isPlain = !Array.isArray(item) && item.failures === 0 && !item.isLive
-    if (isPlain && index > 2 && index < items.length - 5) fine.push(item)
+    const isPlain = !Array.isArray(item) && item.failures === 0 && item.status === "completed" && !item.isLive
+    if (isPlain && index > 2 && index < items.length - 5) group.push(item)
     else {
-      end()
+      endGroup()
       kept.push(item)
     }
   })
-  end()
-  // Where there are still too many the latest say most.
-  const surplus = kept.length - 10 * sequenceMost
+  endGroup()
+  const surplus = kept.length - 10 * sequenceMax
   return surplus > 0 ? [kept.slice(0, surplus).flat(), ...kept.slice(surplus)] : kept
 }
 
-/** @param {Operation} operation @returns {Layout} */
-function place(operation, budget) {
-  const isAlone = operation.children.length === 0 || operation.kind === "next" || budget.left-- <= 0
-  if (isAlone) return leaf(labelOf(operation), operation)
-  if (operation.kind === "step") return undone(operation)
-  const inner = isFork(operation) ? besides(operation, budget) : stack(operation, budget)
-  const size = { width: inner.width + 2 * scope.side, height: inner.height + scope.top + scope.bottom }
-  const whole = shifted(inner, scope.side, scope.top, size)
+/** @param {Operation} operation @param {Room} room @returns {Layout} */
+function place(operation, room) {
+  const isLeaf = operation.children.length === 0 || operation.kind === "next" || room.budget.left-- <= 0
+  if (isLeaf) return leaf(labelOf(operation), room, operation)
+  if (operation.kind === "step") return compensated(operation, room)
+  const inside = { ...room, width: room.width - 2 * frame.side }
+  const inner = isFork(operation) ? branches(operation, inside) : sequence(operation, inside)
+  const size = { width: inner.width + 2 * frame.side, height: inner.height + frame.top + frame.bottom }
+  const whole = shifted(inner, frame.side, frame.top, size)
   whole.boxes.unshift({ x: 0, y: 0, ...size, label: labelOf(operation), operation, isScope: true })
   return whole
 }
 
-/** Branches, with lines from their beginning and to their end. @param {Operation} fork @returns {Layout} */
-function besides(fork, budget) {
+/** @param {Operation} fork @param {Room} room @returns {Layout} */
+function branches(fork, room) {
   const parts = itemsOf(fork).map(item => Array.isArray(item)
-    ? leaf(groupLabel(fork, item)) : place(item, budget))
-  const height = parts.reduce((most, part) => Math.max(most, part.height), 0) + 2 * gap.y
-  const width = parts.reduce((sum, part) => sum + part.width + gap.x, -gap.x)
+    ? leaf(groupLabel(fork, item), room) : place(item, room))
+  /** @type {{ parts: Layout[], width: number, height: number }[]} */
+  const rows = []
+  for (const part of parts) {
+    let row = rows[rows.length - 1]
+    if (!row || row.width + gap.x + part.width > room.width) {
+      rows.push(row = { parts: [], width: -gap.x, height: 0 })
+    }
+    row.parts.push(part)
+    row.width += gap.x + part.width
+    row.height = Math.max(row.height, part.height)
+  }
+  // Edges between rows would look like a sequence, so wrapped branches have none.
+  const padding = rows.length === 1 ? gap.y : 0
+  const width = rows.reduce((most, row) => Math.max(most, row.width), 0)
+  const height = rows.reduce((sum, row) => sum + row.height + frame.side, 2 * padding - frame.side)
   /** @type {Layout} */
   const whole = { width, height, spine: width / 2, boxes: [], edges: [] }
-  let x = 0
-  for (const part of parts) {
-    add(whole, shifted(part, x, gap.y))
-    const middle = x + part.spine
-    whole.edges.push({ from: [width / 2, 0], to: [middle, gap.y] },
-      { from: [middle, gap.y + part.height], to: [width / 2, height] })
-    x += part.width + gap.x
+  let y = padding
+  for (const row of rows) {
+    let x = (width - row.width) / 2
+    for (const part of row.parts) {
+      append(whole, shifted(part, x, y))
+      const middle = x + part.spine
+      if (padding > 0) {
+        whole.edges.push({ from: [width / 2, 0], to: [middle, y] },
+          { from: [middle, y + part.height], to: [width / 2, height] })
+      }
+      x += part.width + gap.x
+    }
+    y += row.height + frame.side
   }
   return whole
 }
 
-/** A step with what has undone it. @param {Operation} step @returns {Layout} */
-function undone(step) {
-  const whole = leaf(labelOf(step), step)
+/** A step with its compensation beside it, or attached below it. @returns {Layout} */
+function compensated(step, room) {
+  const whole = leaf(labelOf(step), room, step)
+  const { width } = whole
   for (const child of step.children) {
-    const x = whole.width + gap.x
-    whole.edges.push({ from: [whole.width, box.height / 2], to: [x, box.height / 2] })
-    add(whole, shifted(leaf(labelOf(child), child), x, 0))
-    whole.width = x + box.width
+    if (whole.width + gap.x + width <= room.width) {
+      const x = whole.width + gap.x
+      whole.edges.push({ from: [whole.width, box.height / 2], to: [x, box.height / 2] })
+      append(whole, shifted(leaf(labelOf(child), room, child), x, 0))
+      whole.width = x + width
+    } else {
+      const part = leaf(labelOf(child), room, child)
+      part.boxes[0].width -= gap.x
+      append(whole, shifted(part, gap.x, whole.height + 3))
+      whole.height += box.height + 3
+    }
   }
   return whole
 }
 
-/** @param {string} label @param {Operation} [operation] @returns {Layout} */
-const leaf = (label, operation) =>
-  ({ ...box, spine: box.width / 2, boxes: [{ x: 0, y: 0, ...box, label, operation }], edges: [] })
+/** @param {string} label @param {Room} room @param {Operation} [operation] @returns {Layout} */
+function leaf(label, room, operation) {
+  const size = { width: Math.max(box.widthMin, Math.min(box.width, room.width)), height: box.height }
+  return { ...size, spine: size.width / 2, boxes: [{ x: 0, y: 0, ...size, label, operation }], edges: [] }
+}
 
 /** @param {Layout} layout @returns {Layout} */
 const shifted = ({ width, height, spine, boxes, edges }, x, y, size = { width, height }) => ({
@@ -141,7 +188,8 @@ const shifted = ({ width, height, spine, boxes, edges }, x, y, size = { width, h
   edges: edges.map(({ from, to }) => ({ from: [from[0] + x, from[1] + y], to: [to[0] + x, to[1] + y] })),
 })
 
-function add(whole, part) {
+/** @param {Layout} whole @param {Layout} part */
+function append(whole, part) {
   for (const box of part.boxes) whole.boxes.push(box)
   for (const edge of part.edges) whole.edges.push(edge)
 }

@@ -1,166 +1,196 @@
 import { openBulk } from "./bulk.js"
-import { Census, addressOf } from "./census.js"
 import { commands, fits, forMany } from "./commands.js"
 import { h } from "./dom.js"
 import { menu } from "./menu.js"
-import { ask, client, follow, followHealth } from "./node.js"
-import { icon } from "./parts.js"
-import { link, parse, toActor, typedAddress } from "./route.js"
+import { ask, follow, followHealth, readableKinds } from "./node.js"
+import { badge } from "./parts.js"
+import { problemList } from "./problem-list.js"
+import { groupProblems, problemStatuses } from "./problems.js"
+import { Scan } from "./scan.js"
+import { addressOf, link, parse, toActor, typedAddress } from "./route.js"
 import { glance } from "./sentence.js"
-import { groups } from "./statuses.js"
+import { groupOf, groups } from "./statuses.js"
 import { View } from "./view.js"
-import { count, keyText, several, short } from "./words.js"
-import "./virtual-rows.js"
+import { count, keyText, several, short, since } from "./words.js"
+import "./node-activity.js"
 
-const urgent = ["failed", "stuck", "retrying"]
-/** What was seen stays when one comes back to this page. */
-const census = new Census()
-let next = ""
-const rowOf = actor => ({ ...actor, key: actor.address, parts: actor.key })
+const pageSize = 50
+const problemRunsMax = 5_000
+/** The headline states the age of data that is older than this. */
+const staleAfterMs = 15_000
+const ages = { "1m": "1 minute", "15m": "15 minutes", "1h": "1 hour", "1d": "1 day", "7d": "7 days" }
 
-/** All actors: how many stand how, and those that a filter names. Property: `query`, the filter. */
+/** Problems, activity and the list of actors. Property: `query`, the list's filter from the URL. */
 export class HomePage extends View {
   query = /** @type {Record<string, string>} */ ({})
-  #selected = ""
-  #error = /** @type {any} */ (undefined)
-  /** What was made of the census for a filter, until one of them changes. @type {any} */
-  #made = {}
-  #version = 0
-  /** Why the node cannot serve, if it cannot. @type {string | undefined} */
-  #problem
-  /** Some kind of the program. */
-  #kind = "kind"
+  #problemScan = /** @type {Scan} */ (/** @type {unknown} */ (undefined))
+  #list = this.#problemScan
+  /** The filter and limit for which `#list` was started. */
+  #listed = { filter: "", limit: 0 }
+  /** @type {{ actors?: any[], problems: import("./problems.js").Problem[] }} */
+  #grouped = { problems: [] }
+  /** Why the node cannot serve requests. @type {string | undefined} */
+  #outage
+  /** The cluster's status, if the token may read it. @type {any} */
+  #cluster
+  /** @type {string[]} */
+  #kinds = []
+  /** Whether the user pressed Enter and waits for the search to open its best match. */
+  #opensMatch = false
 
   begin() {
     document.title = "Apus"
     this.tick()
-    this.tie(followHealth(problem => {
-      this.#problem = problem
-      this.update()
+    const changed = () => this.update()
+    this.#problemScan = new Scan({ statuses: problemStatuses, limit: problemRunsMax }, changed)
+    this.#startList(this.query, pageSize)
+    this.tie(() => [this.#problemScan, this.#list].forEach(scan => scan.stop()))
+    this.tie(followHealth(outage => {
+      this.#outage = outage
+      changed()
     }))
-    ask("status").then(({ kinds }) => { this.#kind = kinds[0] ?? this.#kind }, () => {})
-    this.tie(follow(() => {
-      const limit = census.isComplete || next ? 1_000 : 100
-      return ask(`actors?limit=${limit}${next && `&after=${encodeURIComponent(next)}`}`)
-    }, (page, error) => this.#took(page, error), () => census.isComplete
-      ? { least: next ? 200 : 2_000, share: 0.1 } : { least: 20, share: 0.4 }))
+    this.tie(follow(() => ask("cluster"), cluster => { this.#cluster = cluster },
+      () => ({ least: 3_000, share: 0.1 })))
+    Promise.all([ask("status"), readableKinds()]).then(([{ kinds }, readable]) => {
+      this.#kinds = readable[0] ? readable : kinds
+      changed()
+    }, () => {})
   }
 
-  #took(page, error) {
-    this.#error = error
-    this.#version++
-    if (page) {
-      census.take(page.actors)
-      const last = page.actors.at(-1)
-      next = page.more ? page.next ?? addressOf(last) : ""
-      if (!next) census.end(Date.now())
-    }
-    this.update()
-  }
-
-  #make() {
-    const made = this.#made
-    if (made.version === this.#version && made.query === this.query) return made
-    const rows = census.select(this.query).map(rowOf)
-    const counts = census.counts()
-    const sums = /** @type {Record<string, number>} */ ({})
-    for (const row of counts.values()) for (const group in row) sums[group] = (sums[group] ?? 0) + row[group]
-    return this.#made = { version: this.#version, query: this.query, rows, counts, sums }
+  /** @param {Record<string, string>} query @param {number} limit */
+  #startList(query, limit) {
+    const { kind, group, older, key } = query
+    this.#list?.stop()
+    this.#listed = { filter: filterOf(query), limit }
+    const matches = key?.trim() ? actor => matchesKey(actor, key) : undefined
+    const shown = limit > pageSize ? this.#list.actors : []
+    this.#list = new Scan({ kind, statuses: groups[group]?.statuses, older, matches, limit }, () => {
+      if (this.#opensMatch && this.#list.asOf !== undefined) this.#openMatch(key)
+      this.update()
+    })
+    this.#list.actors = shown
   }
 
   render() {
-    const { rows, counts, sums } = this.#make()
-    const trouble = urgent.filter(group => sums[group])
+    // `query` lags a frame behind the URL, and would undo what was typed since.
+    const { query } = parse(location.hash)
+    if (filterOf(query) !== this.#listed.filter) this.#startList(query, pageSize)
+    const { actors, asOf, hasMore } = this.#problemScan
+    if (this.#grouped.actors !== actors) this.#grouped = { actors, problems: groupProblems(actors) }
+    const [color, headline] = this.#headline(query)
     return [
-      h("header.head", { class: this.#problem ? "failed" : trouble[0] },
-        h("p.lead", h("b", this.#problem ?? this.#headline(trouble, sums))),
-        this.#error && client.online && h("p.notice", "The list of actors is late: ", this.#error.message)),
-      counts.size > 0 && h("ul.kinds", [...counts].map(drawKind)),
-      this.#filters(rows, sums),
-      rows.length === 0 ? h("p.empty", this.#empty()) : h("virtual-rows.actors", {
-        id: "actors", ".rows": rows, ".height": 46, ".label": "Actors", ".selected": this.#selected,
-        ".draw": drawActor, ".choose": (row, how) => this.#choose(row, how),
-      }),
+      h("header.head", { class: color }, h("h1.lead", headline)),
+      h("div.cards",
+        problemList(this.#grouped.problems, asOf !== undefined && !hasMore),
+        h("node-activity", { key: "activity" }),
+        h("section.card", { key: "actors", "aria-labelledby": "actors" },
+          h("h2", { id: "actors" }, "Actors"), this.#filters(query), this.#table(query))),
     ]
   }
 
-  get #isAll() {
-    return !this.query.kind && !this.query.group && !this.query.key
+  /** @param {Record<string, string>} query @returns {[string, string]} a color and a sentence */
+  #headline(query) {
+    const { actors, asOf, hasMore, error } = this.#problemScan
+    if (this.#outage) return ["failed", this.#outage]
+    if (error) return ["failed", `Cannot check for problems: ${error.message}`]
+    const { nodes = 0, nodesUp = 0 } = this.#cluster ?? {}
+    const counts = Object.keys(groups)
+      .map(name => ({ name, runs: actors.filter(({ run }) => groupOf(run.status) === name).length }))
+      .filter(({ runs }) => runs > 0)
+    const facts = counts.map(({ name, runs }) => `${several(runs, "run")} ${name}`)
+    if (nodesUp < nodes) facts.unshift(`${count(nodes - nodesUp)} of ${several(nodes, "node")} down`)
+    const elapsed = Date.now() - (asOf ?? Infinity)
+    const age = elapsed > staleAfterMs ? `, as of ${short(elapsed)} ago` : ""
+    const qualifier = asOf === undefined || hasMore ? " so far" : age
+    if (facts.length > 0) return [counts[0]?.name ?? "retrying", `${facts.join(", ")}${qualifier}.`]
+    if (asOf === undefined) return ["", "Checking for problems…"]
+    const list = this.#list
+    const isTotalKnown = list.asOf !== undefined && !list.hasMore && filterOf(query) === filterOf({})
+    if (!isTotalKnown) return ["ended", `All is well: no failed, stuck or retrying runs${age}.`]
+    if (list.actors.length === 0) return ["", "There are no actors yet."]
+    return ["ended", `All is well with ${several(list.actors.length, "actor")}${age}.`]
   }
 
-  #headline(trouble, sums) {
-    const all = several(census.size, "actor")
-    if (!census.isComplete) return census.size === 0 ? "Looks for actors…" : `${all} so far…`
-    if (census.size === 0) return "There are no actors yet."
-    const age = Date.now() - census.completedAt
-    const seen = age > 15_000 || this.#error ? `, as of ${short(age)} ago` : ""
-    if (trouble.length === 0) return `All is well with ${all}${seen}.`
-    return `${trouble.map(group => `${several(sums[group], "run")} ${group}`).join(", ")}, of ${all}${seen}.`
-  }
-
-  #empty() {
-    if (!census.isComplete) return "…"
-    if (!this.#isAll) return "No actor fits the filter. Enter opens what is typed as kind/key."
-    return ["The first call of an actor brings it into being. To make one here, type its address above, ",
-      "such as ", h("code", `${this.#kind}/a`), ", and press Enter."]
-  }
-
-  #filters(rows, sums) {
-    const { kind, group = "" } = this.query
-    // `query` is a frame behind, and would take back what was typed since.
-    const { key = "" } = parse(location.hash).query
-    const to = change => link({ query: { ...this.query, ...change } })
-    const shown = Object.keys(groups).filter(name => sums[name] || name === group)
-    const possible = forMany.filter(name => rows.some(row => fits(name, row.run?.status)))
+  /** @param {Record<string, string>} query */
+  #filters(query) {
+    const set = change => {
+      this.#opensMatch = false
+      location.replace(link({ query: { ...parse(location.hash).query, ...change } }))
+    }
+    const select = (name, label, options) => h("select", {
+      "aria-label": label, value: query[name] ?? "", onchange: event => set({ [name]: event.target.value }),
+    }, options.map(([value, text]) => h("option", { key: value, value }, text)))
+    const { actors, asOf, hasMore } = this.#list
+    const possible = forMany.filter(name => actors.some(({ run }) => fits(name, run?.status)))
+    const isStillListed = ({ run }) => !query.group || groupOf(run?.status) === query.group
+    const kinds = new Set([...this.#kinds, query.kind].filter(Boolean))
     return h("div.filter",
       h("input", {
-        type: "search", placeholder: "Search by key, or kind/key", "aria-label": "Search by key", value: key,
-        oninput: event => location.replace(to({ key: event.target.value })),
+        type: "search", placeholder: "Search by key, or open kind/key", "aria-label": "Search by key",
+        value: query.key ?? "", oninput: event => set({ key: event.target.value }),
         onkeydown: event => { if (event.key === "Enter") this.#open(event.target.value) },
       }),
-      h("span.chips", shown.map(name => h("a.chip", {
-        key: name, class: name, "aria-current": name === group && "true",
-        href: to({ group: name === group ? "" : name }),
-      }, `${groups[name].icon} ${groups[name].title}`)),
-      kind && h("a.chip", { "aria-current": "true", href: to({ kind: "" }) }, `${kind} ✕`)),
-      menu(this.#isAll ? "Do to all" : `Do to these ${count(rows.length)}`,
-        possible.map(name => ({ name, title: `${commands[name].title}…` })),
-        name => openBulk(name, { ...this.query }, rows, census.isComplete)))
+      select("kind", "Kind", [["", "All kinds"], ...[...kinds].map(kind => [kind, kind])]),
+      select("group", "Status",
+        [["", "Any status"], ...Object.entries(groups).map(([name, { title }]) => [name, title])]),
+      select("older", "Time in status",
+        [["", "Any age"], ...Object.entries(ages).map(([age, text]) => [age, `Over ${text}`])]),
+      menu("Bulk actions", possible.map(name => ({ name, title: `${commands[name].title}…` })),
+        name => openBulk(name, actors, isStillListed, asOf !== undefined && !hasMore)))
   }
 
-  #choose(row, how) {
-    this.#selected = row.key
-    if (how === "enter" || how === "open") location.hash = toActor({ kind: row.kind, key: row.parts })
-    this.update()
+  /** @param {Record<string, string>} query */
+  #table(query) {
+    const { actors, asOf, hasMore, error } = this.#list
+    const now = Date.now()
+    const headings = ["Key", "Kind", "Status", "Details", "Since"]
+    const showMore = () => this.#startList(query, this.#listed.limit * 4)
+    return [
+      actors.length > 0 && h("table.list.actors",
+        h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))),
+        h("tbody", actors.map(actor => h("tr", { key: addressOf(actor) },
+          h("td.address", h("a", { href: toActor(actor) }, keyText(actor.key))), h("td.kind", actor.kind),
+          h("td", badge(actor.run?.status)), h("td.glance", glance(actor.run)),
+          h("td.time", actor.run && since(actor.run.since, now)))))),
+      error ? h("p.error", { role: "alert" }, `Cannot list actors: ${error.message}`)
+        : asOf === undefined ? h("p.notice", "Loading…")
+        : actors.length === 0 ? h("p.empty", this.#emptyText(query))
+        : h("p.notice", hasMore ? "The first " : "", several(actors.length, "actor"),
+          now - asOf > staleAfterMs && `, as of ${short(now - asOf)} ago`,
+          hasMore && h("button.quiet", { onclick: showMore }, "Show more")),
+    ]
   }
 
-  /** Opens what was typed, if it is a whole address, or the first actor of the list. */
+  /** @param {Record<string, string>} query */
+  #emptyText(query) {
+    if (filterOf(query) !== filterOf({})) return "No actors match the filter."
+    return ["An actor is created by its first call. To create one here, type an address such as ",
+      h("code", `${this.#kinds[0] ?? "kind"}/a`), " in the search field and press Enter."]
+  }
+
+  /** Opens a typed address, or the best match of the search. @param {string} text */
   #open(text) {
     const typed = typedAddress(text)
-    const [first] = census.select({ ...this.query, key: text }).map(rowOf)
-    if (typed) location.hash = link(typed)
-    else if (first) this.#choose(first, "enter")
+    if (typed) return void (location.hash = link(typed))
+    this.#opensMatch = true
+    this.#startList({ ...parse(location.hash).query, key: text }, pageSize)
+  }
+
+  /** @param {string} [text] */
+  #openMatch(text = "") {
+    this.#opensMatch = false
+    const { actors } = this.#list
+    const match = actors.find(({ key }) => key.join("/") === text.trim()) ?? actors[0]
+    if (match) location.hash = toActor(match)
   }
 }
 
-/** A kind with its runs as a bar. */
-function drawKind([kind, row]) {
-  const all = Object.values(row).reduce((a, b) => a + b, 0)
-  const present = Object.keys(groups).filter(group => row[group])
-  return h("li", { key: kind },
-    h("a.kind", { href: link({ query: { kind } }) }, kind),
-    h("span.share", { "aria-hidden": "true" }, present.map(group =>
-      h("span", { key: group, class: group, style: { "flex-grow": String(row[group] / all) } }))),
-    h("span.counts", present.map(group =>
-      h("a", { key: group, class: group, href: link({ query: { kind, group } }) },
-        `${groups[group].icon} ${count(row[group])} ${groups[group].title}`))))
-}
+/** @param {Record<string, string>} query @returns {string} equal for equal filters */
+const filterOf = ({ kind = "", group = "", older = "", key = "" }) =>
+  JSON.stringify([kind, group, older, key.trim()])
 
-function drawActor({ kind, parts, run, since }) {
-  const now = Date.now()
-  return h("a.actor", { href: toActor({ kind, key: parts }), tabindex: -1 }, icon(run?.status),
-    h("span.address", h("small", kind), " ", keyText(parts)), h("span.glance", glance(run, now)),
-    h("span.time", since ? short(now - since) : ""))
-}
+/** @param {{ kind: string, key: string[] }} actor @param {string} text */
+const matchesKey = ({ kind, key }, text) =>
+  `${kind}/${key.join("/")}`.toLowerCase().includes(text.trim().toLowerCase())
 
 customElements.define("home-page", HomePage)

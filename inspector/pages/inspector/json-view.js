@@ -54,7 +54,7 @@ export class JSONView extends View {
     return [
       h(`span.json-${kind}`, { key: text, class: isNew && "new" }, shown),
       isLong && h("button.quiet", { onclick: () => this.#choose(path, true) },
-        `all ${count(text.length)} letters`),
+        `Show all ${count(text.length)} characters`),
     ]
   }
 

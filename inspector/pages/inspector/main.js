@@ -1,19 +1,18 @@
-import { addressOf } from "./census.js"
 import { openDialog } from "./dialog.js"
 import { h } from "./dom.js"
 import { closeMenus } from "./menu.js"
 import { ask, client, follow } from "./node.js"
 import { factList } from "./parts.js"
-import { link, parse } from "./route.js"
+import { addressOf, link, parse } from "./route.js"
 import { View } from "./view.js"
 import "./actor-page.js"
 import "./cluster-page.js"
 import "./home-page.js"
 
 const keys = [
-  ["/", "search"], ["g then h", "all actors"], ["g then c", "the cluster"], ["↑ ↓ or j k", "choose a row"],
-  ["← →", "close and open a row"], ["Enter", "go to the actor of a row, or open it"],
-  ["Escape", "close what is open"], ["?", "these keys"],
+  ["/", "Search"], ["g then h", "Go to the home page"], ["g then c", "Go to the cluster"],
+  ["↑ ↓ or j k", "Select a row of the timeline"], ["← →", "Collapse or expand a row"],
+  ["Escape", "Close the dialog, menu or details"], ["?", "Show this list"],
 ]
 
 /** The frame of all pages: where one is, and whether the node is there. */
@@ -22,11 +21,15 @@ class Inspector extends View {
   /** Other nodes, where the same pages are to be had while this one is away. @type {[number, string][]} */
   #others = []
   #last = ""
+  /** Whether the next render shows another page, which must then receive the focus. */
+  #movesFocus = false
   #stopKnocking = () => {}
 
   begin() {
     addEventListener("hashchange", () => {
-      this.#place = parse(location.hash)
+      const place = parse(location.hash)
+      this.#movesFocus ||= pageOf(place) !== pageOf(this.#place)
+      this.#place = place
       this.update()
     })
     addEventListener("keydown", event => this.#typed(event))
@@ -54,22 +57,27 @@ class Inspector extends View {
       h("nav.top", { "aria-label": "Pages" },
         h("a.logo", { href: "#/", "aria-current": current("home") }, "Apus"),
         h("a", { href: "#/cluster", "aria-current": current("cluster") }, "Cluster"),
-        h("button.quiet", { "aria-label": "Keys", title: "Keys", onclick: () => this.#help() }, "?")),
+        h("button.quiet", { "aria-label": "Keyboard shortcuts", title: "Keyboard shortcuts",
+          onclick: () => this.#help() }, "?")),
       !client.online && this.#away(),
-      page === "home" && h("home-page.page", { ".query": query }),
-      page === "cluster" && h("cluster-page.page", { ".query": query }),
-      page === "actor" && h("actor-page.page", {
-        key: addressOf({ kind, key }), ".kind": kind, ".key": key, ".query": query,
-      }),
+      h("main", { key: "main" }, h(`${page}-page.page`, {
+        key: pageOf(this.#place), tabindex: -1, ".query": query,
+        ...page === "actor" && { ".kind": kind, ".key": key },
+      })),
     ]
+  }
+
+  drawn() {
+    if (this.#movesFocus) /** @type {HTMLElement} */ (this.querySelector(".page")).focus()
+    this.#movesFocus = false
   }
 
   #away() {
     const links = this.#others.slice(0, 5).map(([id, address], place) =>
       [place > 0 && ", ", h("a", { href: `http://${address}/${location.hash}` }, `node ${id}`)])
-    return h("p.away", { role: "status" }, h("b", "This node does not answer at the moment. "),
-      "The runs are safe; this page goes on by itself.",
-      links.length > 0 && [" The same pages at ", links, "."])
+    return h("p.away", { role: "status" }, h("b", "The connection to this node is lost. "),
+      "The data below may be out of date. Reconnecting…",
+      links.length > 0 && [" You can also open this page at ", links, "."])
   }
 
   /** @param {KeyboardEvent} event */
@@ -105,10 +113,13 @@ class Inspector extends View {
   }
 
   #help() {
-    const dialog = openDialog(close => [h("h2", "Keys"),
+    const dialog = openDialog(() => [h("h2", "Keyboard shortcuts"),
       factList(keys.map(([name, text]) => [h("kbd", name), text])),
       h("p.buttons", h("button", "Close"))], { submit: () => dialog.close() })
   }
 }
+
+/** Identifies a page, without its tabs and filters. @param {import("./route.js").Place} place */
+const pageOf = ({ page, kind = "", key = [] }) => page === "actor" ? addressOf({ kind, key }) : page
 
 customElements.define("apus-inspector", Inspector)

@@ -19,10 +19,11 @@ function askForToken() {
   if (isAskingForToken) return
   isAskingForToken = true
   openDialog(() => [
-    h("h2", "This node asks for a token"),
-    token && h("p", { role: "alert" }, "The last one is unknown here, expired, or was revoked."),
-    h("label", "Token ", h("input", { type: "password", name: "token", autocomplete: "off", required: true })),
-    h("p.buttons", h("button", "Enter")),
+    h("h2", "Sign in"),
+    token && h("p", { role: "alert" }, "The token is invalid, expired or revoked."),
+    h("label", "Access token",
+      h("input", { type: "password", name: "token", autocomplete: "off", required: true })),
+    h("p.buttons", h("button.main", "Sign in")),
   ], {
     submit: () => {
       const input = /** @type {HTMLInputElement} */ (document.querySelector("dialog input[name=token]"))
@@ -37,24 +38,52 @@ function askForToken() {
 export const client = createClient(base.href, { direct: false, token })
 
 /**
- * @param {string} path without a / in front
+ * @param {string} path without a leading slash
  * @param {{ method?: string, body?: unknown, signal?: AbortSignal }} options
- * @returns {Promise<any>}
+ * @returns {Promise<string>} the response body
  * @throws {ApusError}
  */
-export async function ask(path, { method = "GET", body, signal } = {}) {
+export async function askText(path, { method = "GET", body, signal } = {}) {
   /** @type {Record<string, string>} */
   const headers = token ? { authorization: `Bearer ${token}` } : {}
   const response = await fetch(new URL(path, base),
     { method, signal, headers, body: body === undefined ? undefined : format(body) })
   if (response.status === 401) askForToken()
   const text = await response.text()
-  let answer
-  try { answer = parse(text) } catch {
-    throw new ApusError("client", "unreachable", `${response.status} ${text.slice(0, 200)}`)
+  if (!response.ok) throw ApusError.from(parseResponse(text, response.status).error)
+  return text
+}
+
+/**
+ * @param {string} path without a leading slash
+ * @param {{ method?: string, body?: unknown, signal?: AbortSignal }} [options]
+ * @returns {Promise<any>} the parsed response
+ * @throws {ApusError}
+ */
+export const ask = async (path, options) => parseResponse(await askText(path, options), 200)
+
+/** @param {string} text @param {number} status */
+function parseResponse(text, status) {
+  try { return parse(text) } catch {
+    throw new ApusError("client", "unreachable", `${status} ${text.slice(0, 200)}`)
   }
-  if (!response.ok) throw ApusError.from(answer.error)
-  return answer
+}
+
+/** @type {Promise<string[]> | undefined} */
+let readable
+
+/** @returns {Promise<string[]>} the kinds that the token may list, or `[""]` if it may list all at once */
+export function readableKinds() {
+  const probe = kind => ask(`actors?limit=1&fields=createdAt${kind && `&kind=${kind}`}`).then(() => kind)
+  readable ??= probe("").then(all => [all], async error => {
+    if (!error.is?.("access", "forbidden")) throw error
+    const results = await Promise.allSettled((await ask("status")).kinds.map(probe))
+    const kinds = results.flatMap(result => result.status === "fulfilled" ? [result.value] : [])
+    if (kinds.length === 0) throw error
+    return kinds
+  })
+  readable.catch(() => { readable = undefined })
+  return readable
 }
 
 /**

@@ -1,43 +1,53 @@
 import { h } from "./dom.js"
-import { labelOf } from "./folding.js"
+import { captionOf, labelOf } from "./folding.js"
 import { json } from "./json-view.js"
 import { actorLink, factList, icon } from "./parts.js"
-import { wordOf } from "./statuses.js"
+import { isOpen, wordOf } from "./statuses.js"
+import { durationOf } from "./tree-times.js"
 import { clock, count, duration, instant, several } from "./words.js"
 
-const rewindable = ["step", "turn", "next", "sleep", "call", "join", "race", "loop"]
+const rewindableKinds = ["step", "turn", "next", "sleep", "call", "join", "race", "loop"]
 
 /**
- * Everything that is known of one operation.
+ * Whether a run can be rewound to an operation.
+ * @param {import("./tree.js").Operation} operation
+ */
+export const isRewindable = ({ entry }) => rewindableKinds.includes(entry?.kind)
+
+/**
+ * The side panel for one operation.
  * @param {import("./tree.js").Operation} operation
  * @param {number} now
- * @param {(command: string, values: Record<string, any>) => void} begin opens the dialog of a command
+ * @param {(command: string, values: Record<string, any>) => void} [begin] opens the dialog of a command
  */
 export function details(operation, now, begin) {
   const { entry = {}, status, kind, start, end, path, size, failures } = operation
   const { messages = [], branches = [], failure } = entry
+  const time = durationOf(operation, now)
+  const isLive = isOpen(status)
   return [
-    h("h2", icon(status), " ", labelOf(operation)), h("p.kind", `${kind}, ${wordOf(status)}`),
+    h("h2", icon(status), " ", labelOf(operation)),
+    h("p.quiet", `${captionOf(operation) || kind}: ${wordOf(status)}`),
     failure && h("p.error", h("b", failure.type), `: ${failure.message}`),
+    entry.outcome === "unknown"
+      && h("p.notice", "The step was interrupted, so its effect may have happened."),
     factList([
-      ["began", start && clock(start, now)],
-      [entry.status === "sleeping" ? "wakes" : "until", entry.until && untilText(entry.until, now)],
-      ["took", start && `${duration((end ?? now) - start)}${end === undefined ? " so far" : ""}`],
-      ["attempts", entry.attempts > 1 && count(entry.attempts)],
-      ["next attempt", entry.retryAt && untilText(entry.retryAt, now)],
-      ["gives up", entry.deadline && untilText(entry.deadline, now)],
-      ["iteration", entry.iteration !== undefined && count(Number(entry.iteration) + 1)],
-      ["operations", size > 1 && `${count(size - 1)}, of which ${several(failures, "failure")}`],
-      ["to", entry.to && actorLink(entry.to)],
-      ["idempotency key", entry.idempotencyKey && h("code", entry.idempotencyKey)],
-      ["path", path && h("code", path)],
+      ["Started", start && clock(start, now)],
+      ["Wake time", entry.until && untilText(entry.until, now)],
+      ["Duration", time !== undefined && `${duration(time)}${end === undefined ? " so far" : ""}`],
+      ["Next attempt", isLive && entry.retryAt && untilText(entry.retryAt, now)],
+      ["Timeout", isLive && entry.deadline && untilText(entry.deadline, now)],
+      ["Contains", size > 1 && `${several(size - 1, "operation")}, ${several(failures, "failure")}`],
+      ["Target", entry.to && actorLink(entry.to)],
+      ["Idempotency key", entry.idempotencyKey && h("code", entry.idempotencyKey)],
+      ["Path", kind !== "wait" && h("code", path)],
     ]),
     messages.map(({ id, queue, body }) => [h("h3", `Message ${count(id)} from “${queue}”`), json(body)]),
     entry.value !== undefined && [h("h3", "Output"), json(entry.value)],
     branches.length > 0 && [h("h3", "Branches"), h("ul", branches.map(({ status, name, failure }) =>
       h("li", icon(status), ` ${name}`, failure && `: ${failure.message}`)))],
     failedAttempts(entry, now),
-    rewindable.includes(entry.kind) && h("p.buttons",
+    begin && isRewindable(operation) && h("p.buttons",
       h("button", { onclick: () => begin("rewind", { step: path }) }, "Rewind to here…")),
   ]
 }

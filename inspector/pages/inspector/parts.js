@@ -6,7 +6,12 @@ import { groupOf, iconOf, wordOf } from "./statuses.js"
 
 /** How a run or an operation stands, as a letter. @param {string | undefined} status */
 export const icon = status =>
-  h("span.icon", { class: groupOf(status), title: wordOf(status) }, iconOf(status))
+  h("span.icon", { class: groupOf(status), title: wordOf(status), role: "img", "aria-label": wordOf(status) },
+    iconOf(status))
+
+/** A status with its icon and color. @param {string | undefined} status */
+export const badge = status =>
+  h("span.badge", { class: groupOf(status) }, `${iconOf(status)} ${wordOf(status)}`)
 
 /** Names with what is to be said of them; those without anything are left out. @param {any[][]} facts */
 export const factList = facts =>

@@ -41,18 +41,18 @@ export function typedAddress(text) {
 }
 
 /**
- * A key part that could be taken for a word of a route, such as `history` or `actions`. Nodes match these
- * words literally, so escaping the first letter makes the part unambiguous.
+ * An actor's address as lists and histories write it.
+ * @param {{ kind: string, key: readonly string[] }} actor
  */
-const routeWord = /^[a-z]{2,}$/
+export const addressOf = ({ kind, key }) => [kind, ...key.map(encodeURIComponent)].join("/")
 
 /**
- * The path of an actor as requests have it.
+ * The path of an actor's HTTP routes.
  * @param {{ kind: string, key: readonly string[] }} actor
- * @throws {TypeError} for keys that browsers take for steps in a path
+ * @throws {TypeError} for the keys `.` and `..`, which browsers remove from a path
  */
 export function requestPath({ kind, key }) {
-  if (key.includes(".") || key.includes("..")) throw new TypeError("no browser asks for a path with dots")
-  return ["actors", kind, ...key.map(part => routeWord.test(part)
-    ? `%${part.charCodeAt(0).toString(16)}${part.slice(1)}` : encodeURIComponent(part))].join("/")
+  const segment = key.map(encodeURIComponent).join(",")
+  if (/^\.\.?$/.test(segment)) throw new TypeError(`a browser cannot request the key "${segment}"`)
+  return `v2/actors/${kind}/${segment}`
 }

@@ -19,6 +19,7 @@ import { format, parse } from "./apus/json.js"
  * @property {string[]} typed into the fields
  * @property {string} text the JSON
  * @property {boolean} isJSON which of the two counts
+ * @property {number} [hidden] the index of a field that the dialog's buttons set
  * @property {string} [error] why it cannot be typed the other way
  */
 
@@ -65,7 +66,7 @@ export function begin(schema, value) {
 export function valueOf({ fields = [], typed, text, isJSON }) {
   if (!isJSON) return collect(fields, typed, refuse)
   try { return text.trim() === "" ? undefined : parse(text) } catch (error) {
-    throw new Error(`This is no JSON: ${error.message}. A text needs quotes.`)
+    throw new Error(`Invalid JSON: ${error.message}. Put strings in double quotes.`)
   }
 }
 
@@ -79,9 +80,21 @@ export function turn(draft) {
   }
   try {
     const back = typedFor(fields, valueOf(draft))
-    if (!back) throw new Error("The fields have no place for all of this JSON.")
+    if (!back) throw new Error("The fields cannot represent this JSON.")
     return { ...draft, isJSON: false, typed: back, error: undefined }
   } catch (error) { return { ...draft, error: error.message } }
+}
+
+/**
+ * Finds the Boolean that approves or rejects something, by its name or by the name of its queue.
+ * @param {Draft} draft
+ * @param {string} queue
+ * @returns {number | undefined} the index of the field
+ */
+export function approvalField({ fields = [], isJSON }, queue) {
+  const index = fields.findIndex(({ name = queue, type, isOptional }) =>
+    type === "boolean" && !isOptional && /^(is_?)?(approve|approved|approvals?|accept|accepted)$/i.test(name))
+  return isJSON || index < 0 ? undefined : index
 }
 
 /** A type without "or null". */

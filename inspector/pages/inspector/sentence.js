@@ -21,8 +21,9 @@ const say = (text, end, offers, more = {}) => ({ text, end, offers, ...more })
  * @returns {Explanation}
  */
 export function explain({ run }, entries, now) {
-  if (!run) return say("This actor has no run.", "It does something when it is called.", ["call"])
-  const explainStatus = sayings[run.status] ?? (() => say(`The run is ${run.status}, for ${ago}.`, "", []))
+  if (!run) return say("This actor has no run.", "It only handles calls and messages.", ["call"])
+  const explainStatus =
+    sayings[run.status] ?? (() => say(`The run has been ${run.status} for ${ago}.`, "", []))
   const ago = since(run.since, now)
   const open = entries.filter(entry => entry.status === run.status)
   const detail = run.failure ? failureText(run.failure) : run.reason
@@ -47,73 +48,73 @@ const earliest = times => times.reduce((first, time) => Math.min(first, instant(
 
 /** @type {Record<string, (facts: Facts) => Explanation>} */
 const sayings = {
-  pending: ({ ago }) => say(`The run begins, since ${ago}.`, "It goes on by itself.", ["pause"]),
+  pending: ({ ago }) => say(`Pending for ${ago}.`, "The run starts automatically.", ["pause"]),
 
   running: ({ run, ago }) => {
     const [, step, attempt] = run.waitingFor?.match(/^step "(.*)", attempt (\d+)$/s) ?? []
-    if (!step) return say(`The run's code is at work, for ${ago}.`, "It goes on by itself.", ["pause"])
-    const which = Number(attempt) > 1 ? `, attempt ${attempt}` : ""
-    return say(`Performs the step ${nameOf(step)}${which}, for ${ago}.`,
-      "The run goes on when the step returns, or its time is over.", ["pause", "cancel"])
+    if (!step) return say(`Running for ${ago}.`, "", ["pause"])
+    const which = Number(attempt) > 1 ? ` (attempt ${attempt})` : ""
+    return say(`Running step ${nameOf(step)}${which} for ${ago}.`,
+      "The run continues when the step returns or times out.", ["pause", "cancel"])
   },
 
   sleeping: ({ open, now, ago }) => {
     const until = earliest(open.map(entry => entry.until))
-    if (until === Infinity) return say(`Sleeps, for ${ago}.`, "It wakes by itself.", ["cancel"])
-    return say(`Sleeps until ${clock(until, now)}, for ${ago} so far.`,
-      `It wakes by itself, ${until > now ? `in ${duration(until - now)}` : "now"}.`, ["cancel"])
+    if (until === Infinity) return say(`Sleeping for ${ago}.`, "The run wakes automatically.", ["cancel"])
+    return say(`Sleeping until ${clock(until, now)}.`,
+      `The run wakes ${until > now ? `in ${duration(until - now)}` : "now"}.`, ["cancel"])
   },
 
   waiting: ({ run, open, now, ago }) => {
     const what = run.waitingFor ?? "something"
     const limit = earliest(open.map(entry => entry.deadline))
-    const otherwise = limit === Infinity ? "" : ` It gives up at ${clock(limit, now)}.`
+    const otherwise = limit === Infinity ? "" : ` The wait times out at ${clock(limit, now)}.`
     const [, kind, to] = what.match(/^(a message in|the answer of|room for a message to) (.*)$/s) ?? []
     if (kind === "a message in") {
       const queues = [...to.matchAll(/"([^"]*)"/g)].map(match => match[1])
       const names = queues.map(name => `“${name}”`).join(" or ")
-      return say(`Waits for a message in the queue ${names}, for ${ago}.`,
-        `Whoever sends one lets it go on.${otherwise}`, [...queues.map(name => `send:${name}`), "cancel"])
+      return say(`Waiting for a message in ${names} for ${ago}.`,
+        `Send a message to continue the run.${otherwise}`, [...queues.map(name => `send:${name}`), "cancel"])
     }
     const end = {
-      "the answer of": `That actor can end it.${otherwise}`,
-      "room for a message to": "That actor's queue is full; it goes on when messages are taken.",
-    }[kind] ?? `It goes on by itself.${otherwise}`
-    return say(`Waits for ${what}, for ${ago}.`, end, ["cancel"], { to })
+      "the answer of": `The run continues when that actor responds.${otherwise}`,
+      "room for a message to": "That actor's queue is full. The run continues when it has room.",
+    }[kind] ?? `The run continues automatically.${otherwise}`
+    return say(`Waiting for ${what} for ${ago}.`, end, ["cancel"], { to })
   },
 
   retrying: ({ open, now }) => {
     const [entry] = [...open].sort((a, b) => (b.attempts ?? 0) - (a.attempts ?? 0))
-    const end = "the run goes on as soon as one succeeds."
     const offers = ["pause", "cancel"]
-    if (!entry) return say("A step has failed and is tried again.", `There are more attempts; ${end}`, offers)
+    if (!entry) return say("A step has failed.", "It will be retried.", offers)
     const [first, next] = [instant(entry.startedAt), instant(entry.retryAt) ?? 0]
-    return say(`The step ${nameOf(entry.path)} has failed ${several(entry.attempts, "time")}`
+    return say(`Step ${nameOf(entry.path)} has failed ${several(entry.attempts, "time")}`
       + `${first ? ` in ${duration(now - first)}` : ""}.`,
-    `The next attempt begins ${next > now ? `in ${duration(next - now)}` : "now"}; ${end}`, offers,
+    `The next attempt starts ${next > now ? `in ${duration(next - now)}` : "now"}.`, offers,
     { detail: failureText(entry.failures?.at(-1)) })
   },
 
-  rollingBack: ({ ago, detail }) => say(`Undoes what its steps have done, for ${ago}.`,
-    "It ends by itself when everything is undone.", [], { detail }),
-  paused: ({ run, ago }) => say(`Paused for ${ago}${because(run)}.`, "It goes on when somebody resumes it.",
+  rollingBack: ({ ago, detail }) => say(`Rolling back for ${ago}.`,
+    "The run ends when all compensations have finished.", [], { detail }),
+  paused: ({ run, ago }) => say(`Paused for ${ago}${because(run)}.`, "Resume the run to continue.",
     ["resume", "cancel"]),
   parked: ({ run, ago }) => say(`Parked for ${ago}${because(run)}.`,
-    "None of its code runs until somebody releases it.", ["release"]),
-  stalled: ({ ago, detail }) => say(`Stuck for ${ago}: the code does not fit the history of the run.`,
-    "It goes on when the node is started with code that fits. Nothing was lost or undone.", ["recover"],
+    "None of the actor's code runs until you release it.", ["release"]),
+  stalled: ({ ago, detail }) => say(`Stalled for ${ago}: the run cannot continue with the deployed code.`,
+    "Deploy compatible code to continue. No data was lost.", ["recover"],
     { detail }),
-  quarantined: ({ ago, detail }) => say(`Stuck for ${ago}: its code has ended or held its node too often.`,
-    "None of its code runs until somebody releases it.", ["release", "recover"], { detail }),
+  quarantined: ({ ago, detail }) =>
+    say(`Quarantined for ${ago}: the actor's code repeatedly trapped or blocked a thread.`,
+    "None of the actor's code runs until you release it.", ["release", "recover"], { detail }),
 
   completed: ({ run, ago }) => say(`Completed ${ago} ago, after ${took(run)}.`, "", ["restart"]),
   cancelled: ({ run, ago, detail }) =>
     say(`Cancelled ${ago} ago, after ${took(run)}.`, "", ["restart"], { detail }),
   failed: ({ run, ago, entries, detail }) => {
-    const isUndone = entries.some(({ kind }) => kind === "rollback")
+    const isUndone = entries.some(({ kind, status }) => kind === "rollback" && status !== "due")
     return say(`Failed ${ago} ago, after ${took(run)}.`, isUndone
-      ? "What its steps had done is undone, so that it cannot go on; it can begin again."
-      : "Somebody can let it go on from where it failed, with fresh attempts.",
+      ? "Steps were compensated, so restart the run instead of recovering it."
+      : "Recover the run to retry from the failure.",
     isUndone ? ["restart"] : ["recover", "restart"], { detail })
   },
 }
@@ -125,13 +126,13 @@ export function nameOf(path) {
   return `“${parts.at(-1)}”${iteration ? ` of iteration ${Number(iteration.slice(1)) + 1}` : ""}`
 }
 
-/** The same in few words, for lists. @param {any} run @param {number} now */
-export function glance(run, now) {
-  if (!run) return "no run"
+/** The same in few words, for lists. @param {any} run */
+export function glance(run) {
+  if (!run) return ""
   const { status, waitingFor, reason, failure } = run
   if (failure) return brief(`${failure.message}`, 200)
   if (reason) return brief(reason, 200)
-  if (status === "sleeping") return "sleeps"
-  if (status === "running") return waitingFor ?? "at work"
-  return waitingFor ? `waits for ${waitingFor}` : `took ${took(run)}`
+  if (status === "sleeping") return "timer"
+  if (status === "running") return waitingFor ?? ""
+  return waitingFor ? `waiting for ${waitingFor}` : `took ${took(run)}`
 }

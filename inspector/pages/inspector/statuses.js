@@ -1,18 +1,18 @@
-// How runs and operations can stand, and what that means to people.
+// The statuses of runs and operations, with their colors, icons and labels.
 
 /**
- * The groups in which runs are counted, the most urgent first.
+ * The groups by which runs are counted and colored, the most urgent first.
  * @type {Record<string, { title: string, icon: string, statuses: string[] }>}
  */
 export const groups = {
   failed: { title: "failed", icon: "✕", statuses: ["failed"] },
   stuck: { title: "stuck", icon: "!", statuses: ["stalled", "quarantined"] },
   retrying: { title: "retrying", icon: "↻", statuses: ["retrying"] },
-  held: { title: "held", icon: "‖", statuses: ["paused", "parked"] },
-  running: { title: "running", icon: "▸", statuses: ["running", "pending", "rollingBack", "due"] },
+  held: { title: "paused", icon: "‖", statuses: ["paused", "parked"] },
+  running: { title: "running", icon: "▸", statuses: ["running", "pending", "rollingBack"] },
   waiting: { title: "waiting", icon: "◦", statuses: ["waiting", "sleeping"] },
-  ended: { title: "ended", icon: "✓", statuses: ["completed", "cancelled", "timedOut"] },
-  none: { title: "no run", icon: "·", statuses: ["", "ready"] },
+  ended: { title: "completed", icon: "✓", statuses: ["completed"] },
+  cancelled: { title: "cancelled", icon: "⊘", statuses: ["cancelled"] },
 }
 
 const groupOfStatus = new Map(
@@ -21,16 +21,18 @@ const groupOfStatus = new Map(
 /** @param {string | undefined} status of a run or an operation */
 export const groupOf = status => groupOfStatus.get(status ?? "") ?? "none"
 
-/** A letter that says the same as the colour. @param {string | undefined} status */
-export const iconOf = status => status === "cancelled" ? "⊘" : status === "timedOut" ? "◔"
-  : groups[groupOf(status)].icon
+/** A symbol that carries the same information as the color. @param {string | undefined} status */
+export const iconOf = status => status === "timedOut" ? "◔" : groups[groupOf(status)]?.icon ?? "·"
 
-const words = { rollingBack: "undoing", timedOut: "timed out", ready: "ready, if the run fails" }
+const labels = {
+  rollingBack: "rolling back", timedOut: "timed out", ready: "registered", unused: "not needed",
+  "": "status unknown",
+}
 /** @param {string | undefined} status */
-export const wordOf = status => words[status ?? ""] ?? status ?? "no run"
+export const wordOf = status => status === undefined ? "no run" : labels[status] ?? status
 
-/** Whether an operation goes on. @param {string} status */
-export const isOpen = status => ["running", "retrying", "sleeping", "waiting", "due"].includes(status)
+/** Whether an operation is in progress. @param {string} status */
+export const isOpen = status => ["running", "retrying", "sleeping", "waiting"].includes(status)
 
 /** Whether a run has ended. @param {string | undefined} status */
 export const hasEnded = status => ["completed", "failed", "cancelled"].includes(status ?? "")

@@ -1,9 +1,10 @@
 import { format } from "./apus/json.js"
 import { h } from "./dom.js"
-import { fold } from "./folding.js"
+import { captionOf, fold, isFailureOrigin, isFocusOf } from "./folding.js"
 import { icon } from "./parts.js"
-import { groupOf } from "./statuses.js"
+import { groupOf, isOpen as isInProgress } from "./statuses.js"
 import { makeScale } from "./timescale.js"
+import { durationOf, segmentsOf } from "./tree-times.js"
 import { View } from "./view.js"
 import { brief, clock, duration, several, short } from "./words.js"
 import "./virtual-rows.js"
@@ -17,7 +18,8 @@ export class RunTimeline extends View {
   /** @type {import("./tree.js").Operation | undefined} */
   tree
   selected = ""
-  select = path => {}
+  /** @type {(path: string) => void} */
+  select = () => {}
   /** What somebody has opened or closed. @type {Map<string, boolean>} */
   #chosen = new Map()
   #rows = /** @type {import("./folding.js").Row[]} */ ([])
@@ -49,12 +51,13 @@ export class RunTimeline extends View {
    */
   #measure(rows) {
     const now = Date.now()
-    const single = rows.flatMap(({ operation }) => operation && !isIdle(operation) ? [operation] : [])
-    const work = single.length > 0 ? single : rows.flatMap(({ group }) => group ?? [])
-    const isWhole = rows.length === this.#rows.length
-    const ends = isWhole && this.tree ? [this.tree.start, this.tree.end ?? now] : []
-    this.#scale = makeScale([...work, ...ends.map(time => ({ start: time, end: time }))], now)
-    const seen = `${rows[0]?.key} ${rows.length} ${this.#rows.length}`
+    const work = rows.flatMap(row => workOf(row, now))
+    if (rows.length === this.#rows.length && this.tree) {
+      work.push(moment(this.tree.start), moment(this.tree.end ?? now))
+    }
+    this.#scale = makeScale(work, now)
+    // The axis is drawn before the rows, so a new scale needs another pass.
+    const seen = JSON.stringify([rows[0]?.key, rows.length, this.#rows.length, this.#scale.folds.length])
     if (seen !== this.#seen) this.update()
     this.#seen = seen
   }
@@ -62,19 +65,18 @@ export class RunTimeline extends View {
   render() {
     if (!this.tree) return
     const rows = this.#fold()
-    if (rows.length === 0) return h("p.empty", "Nothing is recorded yet.")
+    if (rows.length === 0) return h("p.empty", "The run has no recorded operations yet.")
     const now = Date.now()
-    const { ticks, pauses, begin } = this.#scale
+    const { ticks, folds, begin } = this.#scale
     return [
       h("div.axis", h("span.from", this.tree.failures > 0 && h("button.quiet.failed", {
-        title: "Go to the next one", onclick: () => this.#nextFailure(),
+        title: "Go to the next failure", onclick: () => this.#nextFailure(),
       }, `✕ ${several(this.tree.failures, "failure")}`), h("span", begin && clock(begin, now))),
       h("div.ticks", { "aria-hidden": "true" },
         ticks.map(({ place, label }) => h("span", { style: { left: percent(place) } }, label)),
-        pauses.map(({ from, to, label }) => h("span.pause", {
-          title: `${label} without work that is shown`,
-          style: { left: percent(from), width: percent(to - from) },
-        }, label)))),
+        folds.map(({ from, to, label }) => h("span.folded", {
+          title: `${label} of idle time, not to scale`, style: extent(from, to),
+        }, `⋯ ${label} ⋯`)))),
       h("virtual-rows", {
         id: "operations", ".role": "tree", ".label": "Operations", ".rows": rows, ".selected": this.#current,
         ".prepare": seen => this.#measure(seen), ".draw": row => drawRow(row, this.#scale, now),
@@ -87,8 +89,7 @@ export class RunTimeline extends View {
   drawn() {
     if (this.#hasShown || this.#rows.length === 0) return
     this.#hasShown = true
-    const isWanted = row => this.selected ? row.key === this.selected
-      : row.operation?.children.length === 0 && (row.operation.isLive || row.operation.failures > 0)
+    const isWanted = row => isFocusOf(row.operation, this.selected)
     const latest = [...this.#rows].reverse()
     const row = latest.find(isWanted) ?? (this.tree?.end === undefined ? latest[0] : undefined)
     // What stands above the list may grow yet.
@@ -102,7 +103,7 @@ export class RunTimeline extends View {
   /** Goes to the next operation that has failed, and from the last one to the first. */
   #nextFailure() {
     const place = this.#rows.findIndex(({ key }) => key === this.#current)
-    const isFailed = row => row.operation?.children.length === 0 && row.operation.failures > 0
+    const isFailed = row => isFailureOrigin(row.operation)
     const row = this.#rows.find((row, index) => index > place && isFailed(row)) ?? this.#rows.find(isFailed)
     if (!row) return
     this.#choose(row, "go")
@@ -125,34 +126,64 @@ export class RunTimeline extends View {
 
 const percent = part => `${(part * 100).toFixed(3)}%`
 
-/** Waiting is no work, and may take years. @param {import("./tree.js").Operation} operation */
-const isIdle = ({ kind, children }) =>
-  ["sleep", "next", "wait"].includes(kind) || children.length > 0 && kind !== "step"
+/** @param {number} from @param {number} to positions from 0 to 1 */
+const extent = (from, to) => ({ left: percent(from), width: percent(Math.max(0, to - from)) })
 
-/** @param {import("./folding.js").Row} row */
-function drawRow({ depth, label, operation, group = [], isOpen }, scale, now) {
-  const { status = "completed", kind, children = group, entry } = operation ?? {}
-  const start = operation ? operation.start : group[0].start
-  const end = operation ? operation.end ?? now : group[group.length - 1].end
-  const time = start !== undefined && end !== undefined ? end - start : undefined
+/** @param {number | undefined} time */
+const moment = time => ({ start: time, end: time })
+
+/** @param {string} [kind] */
+const hasAttempts = kind => kind === "step" || kind === "rollback"
+
+/**
+ * The periods of a row that the axis must not fold: attempts, and the two ends of anything else.
+ * @param {import("./folding.js").Row} row
+ * @param {number} now
+ * @returns {{ start?: number, end?: number }[]}
+ */
+function workOf({ operation, period }, now) {
+  const { start, end } = operation ?? period ?? {}
+  const ends = [moment(start), moment(operation && isInProgress(operation.status) ? now : end)]
+  if (!operation || !hasAttempts(operation.kind)) return ends
+  return [...ends, ...segmentsOf(operation).filter(({ type }) => type !== "retry")]
+}
+
+const segmentTitles = { failed: "Failed attempt", attempt: "Attempt", retry: "Backoff and final attempt" }
+
+/**
+ * @param {import("./folding.js").Row} row
+ * @param {import("./timescale.js").Scale} scale
+ * @param {number} now
+ */
+function drawRow({ depth, label, operation, period, isOpen }, scale, now) {
+  const { status = "completed", kind, children = [], entry } = operation ?? {}
+  const { start = 0, end } = operation ?? period ?? {}
+  const time = durationOf(operation ?? /** @type {any} */ ({ ...period, status }), now)
+  const bar = (classes, from, to, title) => h("span.bar", {
+    class: classes.filter(Boolean).join(" "), style: extent(scale.at(from), scale.at(to ?? now)),
+    title: `${title}${duration((to ?? now) - from)}`,
+  })
+  const isScope = !operation || children.length > 0 && kind !== "next"
+  const shape = hasAttempts(kind) ? "backoff" : isScope ? "scope" : kind
   return [
     h("span.name", { style: { "padding-left": `${Math.min(depth, 12) * 14 + 4}px` } },
       h("span.fold", { "aria-hidden": "true" }, isOpen === undefined ? "" : isOpen ? "▾" : "▸"), icon(status),
       h("span.label", { class: !operation && "group", title: label }, label),
-      entry?.attempts > 1 && h("span.attempts", `${entry.attempts}×`)),
-    h("span.line", time !== undefined && h("span.bar", {
-      class: [groupOf(status), children.length > 0 ? "scope" : kind, operation && !operation.end && "open"]
-        .filter(Boolean).join(" "),
-      style: { left: percent(scale.at(start)), width: percent(Math.max(0, scale.at(end) - scale.at(start))) },
-      title: duration(time),
-    })),
+      operation && h("span.caption", { class: operation.isWinner && "winner" }, captionOf(operation))),
+    h("span.line",
+      scale.folds.map(({ from, to }) => h("span.folded", { style: extent(from, to) })),
+      time !== undefined && bar([groupOf(status), shape, isInProgress(status) && "open"], start, end, ""),
+      operation && hasAttempts(kind) && segmentsOf(operation).map(({ type, ...segment }) =>
+        bar([type === "failed" ? "failed" : groupOf(status), type], segment.start, segment.end,
+          `${segmentTitles[type]}: `))),
     h("span.time", time === undefined ? "" : short(time)),
-    h("span.result", { class: (entry?.failure || entry?.retryAt) && "failed" }, entry && result(entry)),
+    h("span.result", { class: (entry?.failure || entry?.retryAt) && "failed" },
+      entry && result(entry, status)),
   ]
 }
 
 /** What came out of an operation, or into it, as far as a row has room. @param {any} entry */
-function result({ failure, failures, retryAt, messages, status, until, value, branches, to }) {
+function result({ failure, failures, retryAt, messages, until, value, branches, to }, status) {
   const error = failure ?? (retryAt && failures?.at(-1))
   if (error) return brief(error.message)
   if (messages?.length > 0) return brief(messages.map(({ body }) => format(body)).join(", "))

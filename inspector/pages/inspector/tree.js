@@ -1,170 +1,161 @@
-// The operations of a run as a tree: a history tells them one by one, each with the path of its scopes.
+// Builds the tree of a run's operations from its flat history, in which each entry has a path.
 
+import { resolveStatuses } from "./tree-statuses.js"
+import { resolveTimes } from "./tree-times.js"
 import { hasEnded, isOpen } from "./statuses.js"
-import { instant } from "./words.js"
 
 /**
  * @typedef {object} Operation
- * @property {string} name the last part of its path
+ * @property {string} name the last segment of the path
  * @property {string} path
- * @property {string} kind as the history has it, or `iteration`, `branch`, `fork`, `scope`, `wait`
- * @property {string} status
- * @property {any} [entry] absent for scopes that are not recorded themselves
+ * @property {string} kind as in the history, or `run`, `iteration`, `branch`, `fork`, `scope` or `wait`
+ * @property {string} status empty if the history does not determine it
+ * @property {any} [entry] the history entry; scopes have none until they end
+ * @property {any} [open] the item of `run.open`, for an operation in progress
  * @property {Operation[]} children in the order of the code
- * @property {number} [start] milliseconds since 1970
- * @property {number} [end] absent while it goes on
- * @property {number} size operations in it, itself included
- * @property {number} failures of them, those that have failed
- * @property {number} retries of all of them
- * @property {boolean} isLive whether something in it goes on
+ * @property {number} [start] milliseconds since 1970; absent if unknown
+ * @property {number} [end] absent while the operation is in progress
+ * @property {number} size the number of operations in the subtree
+ * @property {number} failures the number of failures that originate in the subtree
+ * @property {number} retries the number of retries in the subtree
+ * @property {boolean} isLive whether any operation in the subtree is in progress
+ * @property {boolean} [isWinner] whether it is the branch that won a race
  */
 
+/** @typedef {Operation & { byPath: Map<string, Operation> }} Tree */
+
 /**
- * @param {any} run as the actor's description has it
- * @param {readonly any[]} entries
- * @returns {Operation} the run itself
+ * @param {any} run the `run` member of an actor's description
+ * @param {readonly any[]} entries the run's history
+ * @returns {Tree}
  */
-export function grow(run, entries) {
-  const root = make("", "", "run")
-  const places = new Map([["", root]])
-  /** @param {string} path @returns {Operation} */
-  const at = path => {
-    const known = places.get(path)
-    if (known) return known
-    const cut = path.lastIndexOf("/")
-    const operation = make(path.slice(cut + 1), path, "")
-    places.set(path, operation)
-    at(cut < 0 ? "" : path.slice(0, cut)).children.push(operation)
-    return operation
+export function buildTree(run, entries) {
+  /** @type {Tree} */
+  const root = { ...createOperation("", "", "run"), byPath: new Map() }
+  for (const entry of entries) addEntry(root, entry)
+  if (run && !hasEnded(run.status)) {
+    if (run.open) for (const open of run.open) addOpen(root, open)
+    else addCurrent(root, run)
   }
-  for (const entry of entries) {
-    const operation = at(entry.path)
-    operation.entry = entry
-    operation.kind = entry.kind
-    operation.status = entry.status
-    for (const branch of entry.branches ?? []) {
-      const child = at(`${entry.path}/${branch.name}`)
-      if (!child.entry) child.entry = { ...branch, kind: "branch", path: child.path }
-      child.status = branch.status
-    }
-    if (entry.branches) operation.children.sort(inOrderOf(entry.branches))
-  }
-  if (run && !hasEnded(run.status)) addPresent(run, root, at)
-  const ended = hasEnded(run?.status) ? instant(run.since) : undefined
-  root.status = run?.status ?? ""
-  measure(root, instant(run?.startedAt), ended)
+  for (const operation of root.byPath.values()) operation.kind ||= inferKind(operation)
+  resolveStatuses(root, run ?? {})
+  resolveTimes(root, run ?? {})
   return root
 }
 
-const make = (name, path, kind) => /** @type {Operation} */ (
-  { name, path, kind, status: "", children: [], size: 1, failures: 0, retries: 0, isLive: false })
+/** @param {string} name @param {string} path @param {string} kind @returns {Operation} */
+const createOperation = (name, path, kind) =>
+  ({ name, path, kind, status: "", children: [], size: 1, failures: 0, retries: 0, isLive: false })
 
-const inOrderOf = branches => {
-  const order = new Map(branches.map(({ name }, place) => [name, place]))
-  return (a, b) => (order.get(a.name) ?? 0) - (order.get(b.name) ?? 0)
+/** @param {Tree} root @param {Operation} parent @param {string} name @returns {Operation} */
+function childOf(root, parent, name) {
+  const path = parent === root ? name : `${parent.path}/${name}`
+  let child = root.byPath.get(path)
+  if (!child) {
+    root.byPath.set(path, child = createOperation(name, path, ""))
+    parent.children.push(child)
+  }
+  return child
 }
 
-/** Adds what goes on now and stands in no history yet: first attempts, and waits without a limit. */
-function addPresent(run, root, at) {
-  const { waitingFor = "", since, status } = run
+/**
+ * Finds or creates an operation and the scopes around it.
+ * @param {Tree} root
+ * @param {{ path: string, segments?: string[] }} item `segments` is present if a name contains a slash
+ */
+const locate = (root, { path, segments = path.split("/") }) =>
+  segments.reduce((parent, name) => childOf(root, parent, name), /** @type {Operation} */ (root))
+
+/** @param {Tree} root @param {any} entry */
+function addEntry(root, entry) {
+  const operation = locate(root, entry)
+  Object.assign(operation, { entry, kind: entry.kind, status: entry.status })
+  if (!entry.branches) return
+  operation.children = entry.branches.map(branch => Object.assign(childOf(root, operation, branch.name), {
+    entry: branch, kind: "branch", status: branch.status,
+    isWinner: entry.kind === "race" && branch.status === "completed",
+  }))
+}
+
+/** Adds an operation in progress. A history entry with an outcome is newer. @param {Tree} root */
+function addOpen(root, open) {
+  const operation = locate(root, open)
+  if (operation.entry && !isOpen(operation.status) && operation.status !== "due") return
+  Object.assign(operation, { open, kind: operation.entry?.kind ?? open.kind, status: open.status })
+  if (open.kind !== "branch") return
+  // The node lists branches in the order of the code, which can differ from the order of the history.
+  const { children } = root.byPath.get(open.path.slice(0, -operation.name.length - 1)) ?? root
+  children.push(...children.splice(children.indexOf(operation), 1))
+}
+
+/**
+ * Adds the operation that `waitingFor` describes. First attempts and waits without a timeout have no entry.
+ * @param {Tree} root
+ * @param {any} run
+ */
+function addCurrent(root, { waitingFor = "", since, status }) {
   const [, path, attempt] = waitingFor.match(/^step "(.*)", attempt (\d+)$/s) ?? []
   if (path !== undefined) {
-    const operation = at(path)
-    const { entry } = operation
-    operation.entry = { path, kind: "step", startedAt: since, ...entry, status: "running",
-      attempts: Number(attempt) }
-    operation.kind = entry?.kind ?? "step"
-    operation.status = "running"
-  } else if (status === "waiting" && !hasWaiting(root)) {
-    const scope = currentScope(root, at)
-    const wait = make(`waits for ${waitingFor}`, `${scope.path}/\0`, "wait")
-    wait.status = status
-    wait.entry = { kind: "wait", path: scope.path, status, startedAt: since }
-    scope.children.push(wait)
+    const segments = root.byPath.has(path) ? undefined : segmentsOfNewStep(root, path)
+    const open = { path, segments, kind: "step", status: "running", attempts: Number(attempt) }
+    return addOpen(root, { ...open, attemptStartedAt: since })
+  }
+  const operations = [...root.byPath.values()]
+  const isRecorded = operations.some(other => other.status === "waiting" && isCurrent(root, other))
+  if (status !== "waiting" || isRecorded) return
+  // A sleep or retry in progress means that the run has branches, and the wait's branch is not known.
+  const hasBranches = operations.some(other => isSuspended(other) && isCurrent(root, other))
+  const scope = hasBranches ? root : currentScope(root)
+  const name = `${hasBranches ? "a branch waits" : "waiting"} for ${waitingFor}`
+  const wait = { ...createOperation(name, `${scope.path}/\0`, "wait"), status,
+    open: { isDetached: hasBranches } }
+  root.byPath.set(wait.path, wait)
+  scope.children.push(wait)
+}
+
+/** @param {Operation} operation */
+const isSuspended = ({ kind, status }) => kind !== "rollback" && ["sleeping", "retrying"].includes(status)
+
+/** Whether an operation is in the last top-level scope. @param {Tree} root @param {Operation} operation */
+function isCurrent(root, { path }) {
+  const last = root.children[root.children.length - 1]
+  return path === last.path || path.startsWith(`${last.path}/`) && (!last.entry || isOpen(last.status))
+}
+
+/** Splits a step's path at the scopes that are known to exist. @param {Tree} root @param {string} path */
+function segmentsOfNewStep(root, path) {
+  const segments = []
+  let [scope, rest] = [/** @type {Operation} */ (root), path]
+  for (;;) {
+    const child = scope.children.findLast(({ name }) => rest.startsWith(`${name}/`))
+    if (!child) return [...segments, ...rest.split("/")]
+    segments.push(child.name);
+    [scope, rest] = [child, rest.slice(child.name.length + 1)]
   }
 }
 
-const hasWaiting = operation => ["next", "call"].includes(operation.kind) && operation.status === "waiting"
-  || operation.children.some(hasWaiting)
-
-/** The scope whose code is at work: that of the iteration in which the last loop stands. */
-function currentScope(root, at) {
-  let scope = root
+/** The innermost unfinished scope of a sequential run. @param {Tree} root @returns {Operation} */
+function currentScope(root) {
+  let scope = /** @type {Operation} */ (root)
   for (;;) {
     const last = scope.children[scope.children.length - 1]
-    const isLoop = last?.kind === "loop" && last.status === "running"
-    if (isLoop) scope = at(`${last.path}/#${last.entry.iteration}`)
-    else if (last && !last.entry && last.children.length > 0) scope = last
+    const isInLoop = last?.kind === "loop" && last.status === "running"
+    if (isInLoop) scope = childOf(root, last, `#${last.entry.iteration}`)
+    else if (last && !last.entry && inferKind(last) !== "fork") scope = last
     else return scope
   }
 }
 
-/** Entries that stay are the same objects, and reading a time takes a while. @type {WeakMap<any, any>} */
-const times = new WeakMap()
+/** @param {Operation} operation */
+const isIteration = ({ name }) => /^#\d+$/.test(name)
 
-/** @param {any} entry @returns {{ at?: number, startedAt?: number }} */
-function timesOf(entry) {
-  if (!entry) return {}
-  let known = times.get(entry)
-  if (!known) times.set(entry, known = { at: instant(entry.at), startedAt: instant(entry.startedAt) })
-  return known
-}
-
-/**
- * Fills in what follows from the parts. Only steps tell when they began; what else stands in a sequence began
- * when the operation before it had ended.
- * @param {Operation} operation
- * @param {number | undefined} from
- * @param {number | undefined} runEnd
- */
-function measure(operation, from, runEnd) {
-  const { children, entry } = operation
-  operation.kind ||= guessKind(operation)
-  // It says how a step is undone, and goes on only if the run fails.
-  if (operation.kind === "rollback" && operation.status === "due") {
-    operation.status = "ready"
-    return
-  }
-  const isStep = ["step", "rollback"].includes(operation.kind)
-  const goesOn = runEnd === undefined && isOpen(operation.status)
-  const { at, startedAt } = timesOf(entry)
-  const began = startedAt ?? (operation.status === "sleeping" ? at : from)
-  operation.start = began ?? at
-  operation.end = goesOn ? undefined : isOpen(operation.status) ? runEnd : at
-  let next = operation.start
-  for (const [place, child] of children.entries()) {
-    // What came before the oldest iteration that is kept is not known.
-    const isCut = child.name.startsWith("#") && place === 0 && child.name !== "#0"
-    child.kind ||= isFork(operation) ? "branch" : ""
-    measure(child, isCut ? undefined : next, runEnd)
-    if (!isFork(operation) && !isStep) next = child.end ?? next
-    operation.size += child.size
-    operation.failures += child.failures
-    operation.retries += child.retries
-    operation.isLive ||= child.isLive
-  }
-  const ownFailure = operation.status === "failed" && !operation.failures
-    || isStep && operation.status === "timedOut"
-  operation.failures += ownFailure ? 1 : 0
-  operation.retries += Math.max(0, (entry?.attempts ?? 1) - 1)
-  operation.isLive ||= goesOn
-  // A run that has ended leaves its scopes as they were.
-  if (!goesOn && isOpen(operation.status)) operation.status = operation.failures > 0 ? "failed" : "cancelled"
-  if (entry && !entry.branches && entry.kind !== "branch" || children.length === 0) return
-  const starts = children.map(child => child.start ?? Infinity)
-  const ends = children.map(child => child.end ?? 0)
-  operation.start = starts.reduce((a, b) => Math.min(a, b), Infinity)
-  if (!entry?.at) operation.end = operation.isLive ? undefined : ends.reduce((a, b) => Math.max(a, b), 0)
-  operation.status ||= operation.isLive ? "running" : operation.failures > 0 ? "failed" : "completed"
-}
-
-/** Whether its children are branches, side by side. @param {Operation} operation */
-export const isFork = ({ kind }) => kind === "join" || kind === "race" || kind === "fork"
-
-/** A scope that has not ended is not recorded yet, and known by its content only. */
-function guessKind({ name, children }) {
-  if (/^#\d+$/.test(name)) return "iteration"
-  if (children.length === 0) return "scope"
-  if (children.every(child => /^#\d+$/.test(child.name))) return "loop"
-  return children.every(child => !child.entry) ? "fork" : "scope"
+/** Classifies a scope that has no entry by its contents. @param {Operation} operation */
+function inferKind(operation) {
+  const { children } = operation
+  if (isIteration(operation)) return "iteration"
+  if (children.length > 0 && children.every(isIteration)) return "loop"
+  // In a sequence, only the last operation can lack an entry.
+  const isFork = children.length > 1 && children.every(child => !child.entry && !child.open)
+  if (isFork) for (const child of children) child.kind = "branch"
+  return isFork ? "fork" : "scope"
 }

@@ -25,8 +25,10 @@ export class VirtualRows extends View {
   role = "listbox"
   label = ""
   draw = row => String(row.key)
-  prepare = rows => {}
-  choose = (row, how) => {}
+  /** @type {(rows: any[]) => void} */
+  prepare = () => {}
+  /** @type {(row: any, how: string) => void} */
+  choose = () => {}
   /** The first row to be seen, and how far its beginning is above the edge. */
   #anchor = { key: "", offset: 0 }
   #drawnRows = this.rows
@@ -60,7 +62,8 @@ export class VirtualRows extends View {
     const place = this.rows.findIndex(row => row.key === this.selected)
     this.setAttribute("role", this.role)
     this.setAttribute("aria-label", this.label)
-    this.setAttribute("aria-activedescendant", place < 0 ? "" : `${this.id}-${place}`)
+    if (place >= first && place < last) this.setAttribute("aria-activedescendant", `${this.id}-${place}`)
+    else this.removeAttribute("aria-activedescendant")
     const shown = this.rows.slice(first, last)
     const end = this.rows[this.rows.length - 1]?.key
     if (bottom >= this.rows.length) this.#end = end
@@ -68,8 +71,10 @@ export class VirtualRows extends View {
     return [
       h("div.all-rows", { style: { height: `${this.rows.length * this.height}px` } },
         shown.map((row, index) => this.#describe(row, first + index))),
-      newer > 0 && newer < this.rows.length && h("button.newer", { onclick: () => this.reveal(end) },
-        `${count(newer)} new ↓`),
+      newer > 0 && newer < this.rows.length && h("span.newer", {
+        // A tree may contain only items. The End key does the same for keyboard users.
+        "aria-hidden": "true", onclick: () => this.reveal(end),
+      }, `${count(newer)} new ↓`),
     ]
   }
 

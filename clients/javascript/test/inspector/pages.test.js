@@ -1,6 +1,7 @@
 import assert from "node:assert/strict"
 import { after, before, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
+import { seriousFindings } from "../support/axe.js"
 import { Chromium } from "../support/chromium.js"
 import { Nodes, ask, programs } from "../support/nodes.js"
 import { until } from "../support/until.js"
@@ -67,24 +68,24 @@ test("by keyboard alone a run is found, gets its message, and is followed to its
   const page = await open("#/")
   await page.shows("All is well with 2 actors")
   await type(page, "/", "order-1", "Enter")
-  await page.shows("Waits for a message in the queue “approval”")
+  await page.shows("Waiting for a message in “approval”")
+  assert.equal(await page.evaluate("document.activeElement.localName"), "actor-page")
   await page.evaluate("document.querySelector('button.main').focus()")
   await type(page, "Enter")
-  await page.shows("Puts a message into one of the actor's queues")
-  await page.evaluate("document.querySelector('dialog button.main').focus()")
+  await page.shows("Adds a message to one of the actor's queues")
+  // Submitting the form decides nothing.
+  await page.evaluate("document.querySelector('dialog form').requestSubmit()")
+  assert.equal((await ask(actor("order/order-1"))).run.status, "waiting")
+  await page.evaluate(`[...document.querySelectorAll("dialog button")]
+    .find(button => button.textContent === "Approve").focus()`)
   await type(page, "Enter")
-  await page.shows("Choose a value for “approved”")
-  await page.evaluate("document.querySelector('dialog fieldset select').focus()")
-  await type(page, "t")
-  await page.evaluate("document.querySelector('dialog button.main').focus()")
-  await type(page, "Enter")
-  await page.shows("The message is in the queue")
+  await page.shows("was added to the queue")
   await type(page, "Escape")
   await page.shows(/Completed .* ago/)
   await page.shows("fulfill-order")
   // Back to the list as it was filtered.
   await page.evaluate("history.back()")
-  await page.shows("Do to these 1")
+  await page.shows(/^1 actor$/m)
   await page.isSound()
   await page.close()
 })
@@ -94,16 +95,16 @@ test("keys that come faster than the page is drawn open the actor that they name
   const page = await open("#/")
   for (const key of ["quick-1", "quick-2"]) await page.shows(key)
   for (const key of ["quick-1", "quick-2"]) {
-    const place = await page.evaluate(`{
+    await page.evaluate(`{
       const press = key =>
         document.activeElement.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }))
       press("/")
       document.execCommand("insertText", false, "${key}")
       press("Enter")
-      location.hash
     }`)
-    assert.equal(place, `#/actors/order/${key}`)
-    await page.shows("Waits for a message in the queue “approval”")
+    await until("the actor is open",
+      async () => await page.evaluate("location.hash") === `#/actors/order/${key}`)
+    await page.shows("Waiting for a message in “approval”")
   }
   await page.close()
   for (const key of ["quick-1", "quick-2"]) await ask(actor(`order/${key}`), "DELETE")
@@ -127,12 +128,12 @@ test("messages and inputs are typed into fields of their types, or as JSON", asy
   assert.deepEqual(JSON.parse(text), { delta: "4x" })
   await page.evaluate("document.querySelector('textarea').select()")
   await type(page, `{"delta":`, "Tab", " ")
-  await page.shows("This is no JSON")
+  await page.shows("Invalid JSON")
   await page.evaluate("document.querySelector('textarea').select()")
   await type(page, `{"delta":40}`, "Tab", " ")
   await until("the field is back", () => page.evaluate("!document.querySelector('textarea')"))
   await page.evaluate("document.querySelector('dialog button.main').click()")
-  await page.shows("The message is in the queue")
+  await page.shows("was added to the queue")
   await until("the message has counted", async () => await count() === 40)
   await type(page, "Escape")
 
@@ -142,7 +143,7 @@ test("messages and inputs are typed into fields of their types, or as JSON", asy
   await type(page, "i")
   await page.shows("as JSON")
   await type(page, "Tab", "2", "Enter")
-  await page.shows("Answer")
+  await page.shows("Result")
   assert.equal(await count(), 42)
   await page.isSound()
   await page.close()
@@ -156,8 +157,8 @@ test("what users have written stays text, wherever it is shown", async () => {
     (await ask(`${actor(`agent/${key}`)}/history`)).entries.some(entry => entry.path.endsWith("generate")))
   const page = await open("#/")
   await page.shows(evil)
-  const views = { "": "wait-prompt", graph: "wait-prompt", state: "Where it lives",
-    events: "Listens to replied",
+  const views = { "": "wait-prompt", graph: "wait-prompt", state: "Placement",
+    events: "Subscribed to replied",
     database: "1 table" }
   for (const [view, text] of Object.entries(views)) {
     await page.evaluate(`location.hash = "#/actors/agent/${key}?view=${view}"`)
@@ -174,7 +175,7 @@ test("what users have written stays text, wherever it is shown", async () => {
 test("everything that a filter names is paused at once, and the runs say who did it", async () => {
   for (const name of ["p-1", "p-2", "other"]) await ask(actor(`order/${name}`), "PUT")
   const page = await open("#/?kind=order&key=p-")
-  await page.shows("Do to these 2")
+  await page.shows(/^2 actors$/m)
   await page.evaluate(`[...document.querySelectorAll(".menu button")]
     .find(button => button.textContent === "Pause…").click()`)
   await page.shows("Pause 2 runs")
@@ -189,7 +190,7 @@ test("everything that a filter names is paused at once, and the runs say who did
 
 test("new rows do not move those that somebody looks at", async () => {
   const page = await open("#/cluster")
-  await page.shows("This node runs alone")
+  await page.shows("This is a single node")
   const tops = await page.evaluate(`(async () => {
     const frame = () => new Promise(resolve => setTimeout(resolve, 200))
     const list = document.createElement("virtual-rows")
@@ -223,7 +224,7 @@ test("new rows do not move those that somebody looks at", async () => {
 test("hidden pages ask nothing", async () => {
   await ask(actor("order/hidden"), "PUT")
   const pages = []
-  for (const [hash, text] of [["#/", "hidden"], ["#/actors/order/hidden", "hidden"], ["#/cluster", "alone"]]) {
+  for (const [hash, text] of [["#/", "hidden"], ["#/actors/order/hidden", "hidden"], ["#/cluster", "single"]]) {
     const page = await open(hash)
     await page.shows(text)
     pages.push(page)
@@ -243,26 +244,86 @@ test("a node that asks for a token gets it from whoever looks at its pages", asy
   const closed = await Nodes.start({ token: "the-token-of-the-operator" })
   try {
     const page = await browser.open(`${closed.urls[0]}/#/`)
-    await page.shows("This node asks for a token")
+    await page.shows("Access token")
     await type(page, "not-this-one-at-all", "Enter")
-    await page.shows("The last one is unknown here")
+    await page.shows("The token is invalid")
     await type(page, "the-token-of-the-operator", "Enter")
     await page.shows("There are no actors")
     await page.close()
+
+    const asOperator = (path, method, body) => fetch(`${closed.urls[0]}/${path}`,
+      { method, body: JSON.stringify(body), headers: { authorization: `Bearer ${closed.token}` } })
+    for (const path of ["order/visible", "counter/hidden"]) await asOperator(`actors/${path}`, "PUT")
+    const { token } = await (await asOperator("access", "POST", { may: ["read"], kinds: ["order"] })).json()
+    const limited = await browser.open(`${closed.urls[0]}/#/`)
+    await limited.shows("Access token")
+    await type(limited, token, "Enter")
+    await limited.shows("All is well with 1 actor")
+    await limited.shows("visible")
+    await limited.close()
   } finally {
     await closed.stop()
   }
+})
+
+test("the home page groups retrying runs by step, and applies a command to the group", async () => {
+  await nodes.hinder({ path: "/v1/charges", status: 503 })
+  for (const key of ["late-1", "late-2"]) await ask(actor(`orderProcessor/${key}`), "PUT")
+  const page = await open("#/")
+  await page.shows("2 runs retrying")
+  await page.shows("orderProcessor at step charge-payment")
+  await page.press("Pause 2…")
+  await page.press("Pause 2", "dialog")
+  await page.shows("2 of 2")
+  await nodes.release()
+  await page.isSound()
+  await page.close()
+})
+
+test("an open race shows both branches, and its winner afterwards", async () => {
+  await ask(actor("auction/lamp"), "PUT")
+  const page = await open("#/actors/auction/lamp?view=graph")
+  const labels = () => page.evaluate(`[...document.querySelectorAll(".node")]
+    .map(node => node.getAttribute("aria-label").replace(/ · [^,]*/, "")).slice(1).join("\\n")`)
+  const shows = expected =>
+    until("the graph is right", async () => await labels() === expected.join("\n"), labels)
+  await shows(["bid-or-expire, race of 2, running", "bid, branch, running", "wait-bid, message, waiting",
+    "expire, branch, running", "auction-timeout, sleep, sleeping"])
+  await ask(`${actor("auction/lamp")}/queues/bids`, "POST", { body: { amount: 5 } })
+  await shows(["bid-or-expire, race, won by bid, completed", "bid, ★ winner, completed",
+    "wait-bid, message, completed",
+    "expire, cancelled branch, cancelled", "auction-timeout, sleep, cancelled", "finalize, step, completed"])
+  await page.close()
+})
+
+test("axe-core finds no serious problem on any page, in either theme", async () => {
+  await ask(actor("auction/open"), "PUT")
+  const page = await open("#/")
+  const views = {
+    "/": "Commit latency", "/cluster": "single node", "/actors/auction/lamp?at=finalize": "Idempotency key",
+    "/actors/auction/open?view=graph": "wait-bid", "/actors/orderProcessor/late-1?view=state": "Placement",
+    "/actors/counter/typed?view=events": "event", "/actors/counter/typed?view=database": "Run query",
+  }
+  for (const [hash, text] of Object.entries(views)) {
+    await page.evaluate(`location.hash = "#${hash}"`)
+    await page.shows(text)
+    assert.deepEqual(await seriousFindings(page), [], hash)
+  }
+  await page.press("Call an action…")
+  await page.shows("Calls an action")
+  assert.deepEqual(await seriousFindings(page), [], "dialog")
+  await page.close()
 })
 
 // The last one: the node goes away.
 test("a lost node is said calmly, and the page goes on when it is back", async () => {
   await ask(actor("order/order-9"), "PUT")
   const page = await open("#/actors/order/order-9")
-  await page.shows("Waits for a message in the queue “approval”")
+  await page.shows("Waiting for a message in “approval”")
   await nodes.all[0].stop()
-  await page.shows("This node does not answer at the moment")
+  await page.shows("The connection to this node is lost")
   await nodes.begin(0)
-  await until("the notice is gone", async () => !(await page.text).includes("does not answer"))
+  await until("the notice is gone", async () => !(await page.text).includes("is lost"))
   await ask(`${actor("order/order-9")}/queues/approval`, "POST", { body: { approved: false } })
   await page.shows("cancel-order")
   assert.deepEqual(page.complaints, [])

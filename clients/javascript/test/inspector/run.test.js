@@ -2,7 +2,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 
 const pages = "../../../../inspector/pages/inspector"
-const { grow } = await import(`${pages}/tree.js`)
+const { buildTree } = await import(`${pages}/tree.js`)
 const { fold } = await import(`${pages}/folding.js`)
 const { layout } = await import(`${pages}/graph-layout.js`)
 const { makeScale } = await import(`${pages}/timescale.js`)
@@ -17,7 +17,7 @@ const history = (...lines) => lines.map((line, place) => {
   return { sequence: place + 1, path, kind, status, at: time(place * 10 + 10), startedAt: time(place * 10),
     ...(more ? JSON.parse(more) : {}) }
 })
-const rows = (run, entries, ...more) => fold(grow(run, entries), ...more.length ? more : [new Map()])
+const rows = (run, entries, ...more) => fold(buildTree(run, entries), ...more.length ? more : [new Map()])
   .map(({ depth, label }) => "  ".repeat(depth) + label)
 
 /** The end of a join with two branches. */
@@ -40,21 +40,21 @@ test("rows stand in the order of the code", () => {
 test("iterations without news are one row", () => {
   const entries = loop(9_980, 9_998, number => number === 9_998 ? "failed" : "completed")
   assert.deepEqual(rows(run("failed"), entries),
-    ["jobs", "  iterations 1 to 9,998 fine", "  iteration 9,999", "    work"])
+    ["jobs", "  iterations 1 to 9,998", "  iteration 9,999", "    work"])
 })
 
 test("an iteration in the middle that has failed parts the others", () => {
   assert.deepEqual(rows(run("completed"), loop(0, 9, number => number === 4 ? "failed" : "completed")),
-    ["jobs", "  iterations 1 to 4 fine", "  iteration 5", "    work", "  iterations 6 to 10 fine"])
+    ["jobs", "  iterations 1 to 4", "  iteration 5", "    work", "  iterations 6 to 10"])
 })
 
 test("what somebody looks at is not folded when it ends", () => {
   assert.deepEqual(rows(run(), loop(0, 9), new Map(), "jobs/#8/work").slice(0, 4),
-    ["jobs", "  iterations 1 to 8 fine", "  iteration 9", "    work"])
+    ["jobs", "  iterations 1 to 8", "  iteration 9", "    work"])
 })
 
 test("the row of a fold stays the same when a loop goes on and its history is cut", () => {
-  const keys = entries => fold(grow(run(), entries), new Map()).map(({ key }) => key)
+  const keys = entries => fold(buildTree(run(), entries), new Map()).map(({ key }) => key)
   assert.deepEqual(keys(loop(0, 19)).slice(0, 2), keys(loop(5, 24)).slice(0, 2))
 })
 
@@ -62,10 +62,10 @@ test("what goes on and is in no history has a row", () => {
   const [load] = history("load")
   const cases = [
     [run("waiting", { waitingFor: 'a message in "bids"' }), [load],
-      ["load", 'waits for a message in "bids"']],
+      ["load", 'waiting for a message in "bids"']],
     [run("running", { waitingFor: 'step "pay/card", attempt 2' }), [load], ["load", "pay", "  card"]],
     [run("waiting", { waitingFor: 'a message in "jobs"' }), loop(0, 0), ["jobs", "  iteration 1", "    work",
-      "  iteration 2", '    waits for a message in "jobs"']],
+      "  iteration 2", '    waiting for a message in "jobs"']],
     [run("sleeping"), history("nap sleeping sleep"), ["nap"]],
     [run("completed", { waitingFor: 'a message in "bids"' }), [load], ["load"]],
   ]
@@ -74,7 +74,7 @@ test("what goes on and is in no history has a row", () => {
 
 test("only steps tell when they began; what is between them takes the time between them", () => {
   const [first, wait, last] = history("a", "b completed next", "c")
-  const { children } = grow(run("completed"), [
+  const { children } = buildTree(run("completed"), [
     first, { ...wait, startedAt: undefined, at: time(500) },
       { ...last, startedAt: time(510), at: time(520) }])
   const times = children.map(({ start, end }) => [start - begin, end - begin])
@@ -83,29 +83,47 @@ test("only steps tell when they began; what is between them takes the time betwe
 
 test("a step that was undone has that below it", () => {
   assert.deepEqual(rows(run("failed"), history("reserve", "reserve/#0 completed rollback", "pay failed")),
-    ["reserve", "  undo reserve", "pay"])
+    ["reserve", "  compensate reserve", "pay"])
 })
 
 test("how a step is undone does not go on before the run fails", () => {
   const entries = [...history("pay"), ...history("pay/rollback due rollback")]
-  const [undo] = grow(run(), entries).children[0].children
+  const [undo] = buildTree(run(), entries).children[0].children
   assert.deepEqual([undo.status, undo.isLive, undo.start], ["ready", false, undefined])
 })
 
-test("long pauses take little of the line, and time never goes back on it", () => {
+test("a long wait is folded, is drawn wider than any step, and time never goes back", () => {
   const day = 86_400_000
   const work = [[0, 100], [3 * day, 3 * day + 100], [3 * day + 150, 3 * day + 200]]
   const scale = makeScale(work.map(([start, end]) => ({ start, end })), 0)
-  assert.deepEqual(scale.pauses.map(({ label }) => label), ["3 d"])
-  assert.ok(scale.at(100) > 0.3 && scale.at(3 * day) - scale.at(100) < 0.1)
+  assert.deepEqual(scale.folds.map(({ label }) => label), ["3 d"])
+  assert.ok(scale.at(100) > 0.1 && scale.at(3 * day) - scale.at(100) > scale.at(100))
   const places = [0, 50, 100, day, 3 * day, 3 * day + 100, 3 * day + 150, 3 * day + 200].map(scale.at)
   assert.deepEqual(places, [...places].sort((a, b) => a - b))
   assert.equal(scale.at(0), 0)
   assert.ok(Math.abs(scale.at(3 * day + 200) - 1) < 1e-9)
 })
 
+test("a folded group of iterations includes the time of those that the history has dropped", () => {
+  const entries = loop(50, 59)
+    .map((entry, place) => ({ ...entry, startedAt: time(5_000 + place * 100), at: time(5_100 + place * 100) }))
+  const { period } = fold(buildTree(run(), entries), new Map()).find(row => row.group)
+  assert.deepEqual([period.start - begin, period.end - begin], [0, 6_000])
+})
+
+test("a name with a slash is one operation", () => {
+  const [entry] = history("GET_/users")
+  assert.deepEqual(rows(run(), [{ ...entry, segments: [entry.path] }]), ["GET_/users"])
+})
+
+test("a wait is not put into a branch when the node does not report open forks", () => {
+  const waiting = run("waiting", { waitingFor: 'a message in "bids"' })
+  assert.deepEqual(rows(waiting, history("race/expire/timeout sleeping sleep")),
+    ["race", "  expire", "    timeout", 'a branch waits for a message in "bids"'])
+})
+
 test("boxes of a graph lie in their scopes and beside each other", () => {
-  const { boxes, width, height, edges } = layout(grow(run("completed"),
+  const { boxes, width, height, edges } = layout(buildTree(run("completed"),
     history("load", "all/a/x", "all/b/y", "all/b/z",
     join, "end")))
   const at = label => boxes.find(box => box.label === label)
@@ -121,5 +139,5 @@ test("boxes of a graph lie in their scopes and beside each other", () => {
 
 test("50,000 operations make a graph of bounded size", () => {
   const entries = history(...Array.from({ length: 50_000 }, (_, place) => `step-${place}`))
-  assert.ok(layout(grow(run(), entries)).boxes.length < 50)
+  assert.ok(layout(buildTree(run(), entries)).boxes.length < 50)
 })

@@ -81,7 +81,7 @@ test("what fields cannot hold is JSON, with a skeleton to fill in", () => {
     assert.deepEqual([draft.fields, draft.isJSON, draft.text.replace(/\s/g, "")], [undefined, true, text])
   }
   assert.equal(valueOf(begin({})), undefined)
-  assert.throws(() => valueOf({ ...begin({}), text: "no" }), /This is no JSON/)
+  assert.throws(() => valueOf({ ...begin({}), text: "no" }), /Invalid JSON/)
 })
 
 test("a value to begin with stands in the fields, or as JSON if they have no place for it", () => {

@@ -7,7 +7,8 @@ const { explain } = await import(`${pages}/sentence.js`)
 const { duration, instant } = await import(`${pages}/words.js`)
 const route = await import(`${pages}/route.js`)
 const { changes } = await import(`${pages}/cluster-changes.js`)
-const { Census } = await import(`${pages}/census.js`)
+const { groupProblems } = await import(`${pages}/problems.js`)
+const { parseMetrics, rates } = await import(`${pages}/metrics.js`)
 
 const now = Date.parse("2026-03-01T12:00:00Z")
 const time = seconds => new Date(now + seconds * 1_000).toISOString()
@@ -15,30 +16,30 @@ const time = seconds => new Date(now + seconds * 1_000).toISOString()
 test("a sentence says what a run waits for, since when, and who can end that", () => {
   const cases = [
     [{ status: "waiting", waitingFor: 'a message in "approval"' }, [],
-      "Waits for a message in the queue “approval”, for 1 h.", "Whoever sends one lets it go on.",
+      "Waiting for a message in “approval” for 1 h.", "Send a message to continue the run.",
         "send:approval"],
     [{ status: "waiting", waitingFor: 'a message in "a" or "b"' },
       [{ status: "waiting", deadline: time(60) }],
-      "Waits for a message in the queue “a” or “b”, for 1 h.", /gives up/, "send:a"],
-    [{ status: "waiting", waitingFor: "the answer of bank/main" }, [], /answer of bank\/main/, /That actor/,
+      "Waiting for a message in “a” or “b” for 1 h.", /times out/, "send:a"],
+    [{ status: "waiting", waitingFor: "the answer of bank/main" }, [], /answer of bank\/main/, /that actor/,
       "cancel"],
     [{ status: "sleeping", waitingFor: "its time" }, [{ status: "sleeping", until: time(3 * 86_400) }],
-      /^Sleeps until .*4 Mar/, "It wakes by itself, in 3 d.", "cancel"],
+      /^Sleeping until .*4 Mar/, "The run wakes in 3 d.", "cancel"],
     [{ status: "retrying", waitingFor: 'the next attempt of step "jobs/#4/pay"' },
       [{ status: "retrying", path: "jobs/#4/pay", attempts: 7, startedAt: time(-120), retryAt: time(30) }],
-      "The step “pay” of iteration 5 has failed 7 times in 2 min.", /begins in 30 s/, "pause"],
+      "Step “pay” of iteration 5 has failed 7 times in 2 min.", /starts in 30 s/, "pause"],
     [{ status: "running", waitingFor: 'step "pay", attempt 3' }, [],
-      "Performs the step “pay”, attempt 3, for 1 h.", /returns/, "pause"],
+      "Running step “pay” (attempt 3) for 1 h.", /returns/, "pause"],
     [{ status: "paused", reason: "ada has paused it: prices" }, [],
-      "Paused for 1 h; ada has paused it: prices.", /resumes/, "resume"],
-    [{ status: "stalled", reason: "no step" }, [], /does not fit/, /code that fits/, "recover"],
-    [{ status: "quarantined" }, [], /^Stuck/, /releases/, "release"],
+      "Paused for 1 h; ada has paused it: prices.", /Resume/, "resume"],
+    [{ status: "stalled", reason: "no step" }, [], /^Stalled/, /compatible code/, "recover"],
+    [{ status: "quarantined" }, [], /^Quarantined/, /release/, "release"],
     [{ status: "failed", failure: { type: "A", message: "b" } }, [], "Failed 1 h ago, after 1 h.",
-      /fresh attempts/, "recover"],
+      /^Recover/, "recover"],
     [{ status: "failed", failure: { type: "A", message: "b" } }, [{ kind: "rollback" }], /^Failed/,
-      /begin again/, "restart"],
+      /restart/, "restart"],
     [{ status: "completed" }, [], "Completed 1 h ago, after 1 h.", "", "restart"],
-    [{ status: "somethingNew" }, [], "The run is somethingNew, for 1 h.", "", undefined],
+    [{ status: "somethingNew" }, [], "The run has been somethingNew for 1 h.", "", undefined],
   ]
   for (const [run, entries, text, end, offer] of cases) {
     const said = explain({ run: { since: time(-3_600), startedAt: time(-7_200), ...run } }, entries, now)
@@ -68,11 +69,9 @@ test("each place has a URL that leads there again", () => {
   assert.equal(route.parse("#/actors/order/%zz").page, "home")
   assert.deepEqual(route.typedAddress("http://127.0.0.1:7420/actors/order/a%20b").key, ["a b"])
   assert.equal(route.typedAddress("just words"), undefined)
-  const paths = [[["a/b", ""], "a%2Fb/"], [["x", "history"], "x/%68istory"],
-    [["actions", "?#"], "%61ctions/%3F%23"], [["x", "events", "e"], "x/%65vents/e"],
-    [["x", "await"], "x/%61wait"]]
-  for (const [key, path] of paths) assert.equal(route.requestPath({ kind: "k", key }), `actors/k/${path}`)
-  assert.throws(() => route.requestPath({ kind: "k", key: ["a", ".."] }), TypeError)
+  const paths = [[["a/b", ""], "a%2Fb,"], [["x", "history"], "x,history"], [["a,b", ".."], "a%2Cb,.."]]
+  for (const [key, path] of paths) assert.equal(route.requestPath({ kind: "k", key }), `v2/actors/k/${path}`)
+  assert.throws(() => route.requestPath({ kind: "k", key: [".."] }), TypeError)
 })
 
 test("changes are merged into what is known", () => {
@@ -103,22 +102,32 @@ test("a failover is told in words", () => {
   assert.deepEqual(texts(undefined, whole), [])
   assert.deepEqual(texts(whole, whole), [])
   assert.deepEqual(texts(whole, sight(["up", "down"], [1, 0, 0])),
-    ["Node 2 is down.", "2 partitions have no owner: their actors wait."])
+    ["Node 2 is down.", "2 partitions have no owner."])
   assert.deepEqual(texts(whole, sight(["up", "down"], [1, 1, 1], "atRisk")),
-    ["Node 2 is down.", "2 partitions went from node 2 to node 1.", "3 partitions lack a copy."])
+    ["Node 2 is down.", "2 partitions moved from node 2 to node 1.", "3 partitions are missing a replica."])
   assert.deepEqual(texts(sight(["up", "up"], [1, 1, 1], "atRisk"), whole),
-    ["2 partitions went from node 1 to node 2.", "All partitions have their owner and their copies."])
+    ["2 partitions moved from node 1 to node 2.", "All partitions have an owner and all replicas."])
 })
 
-test("a census forgets who is gone, and puts trouble first", () => {
-  const census = new Census()
-  const actor = (key, status) => ({ kind: "order", key: [key], run: { status, since: time(0) } })
-  census.take([actor("a", "waiting"), actor("b", "failed")])
-  census.end(now)
-  census.take([actor("a", "waiting"), actor("c", "retrying")])
-  assert.deepEqual(census.select({}).map(({ key }) => key[0]), ["b", "c", "a"])
-  census.end(now)
-  assert.deepEqual(census.select({}).map(({ key }) => key[0]), ["c", "a"])
-  assert.deepEqual(census.select({ group: "waiting", key: "ORDER/" }).map(({ key }) => key[0]), ["a"])
-  assert.deepEqual([...census.counts()], [["order", { retrying: 1, waiting: 1 }]])
+test("problems are grouped by kind, step and error, regardless of keys and IDs", () => {
+  const failed = (key, step, error, age = 10) => ({ kind: "order", key: [key], run: {
+    status: "failed", since: time(-age),
+    failure: { message: `step "${step}" failed after 2 attempts: ${error}` },
+  } })
+  const retrying = { kind: "order", key: ["r"],
+    run: { status: "retrying", since: time(0), waitingFor: 'the next attempt of step "jobs/#7/mail"' } }
+  const problems = groupProblems([retrying, failed("c", "mail", "POST /mail/c returned 404"),
+    failed("a", "mail", "POST /mail/a returned 503 (req-17)"),
+    failed("b", "mail", "POST /mail/b returned 503 (req-9)", 60),
+    failed("d", "charge", "POST /mail/d returned 404")])
+  assert.deepEqual(problems.map(({ step, actors, since }) => [step, actors.length, now - since]),
+    [["mail", 2, 60_000], ["mail", 1, 10_000], ["charge", 1, 10_000], ["jobs/#/mail", 1, 0]])
+})
+
+test("rates come from consecutive metrics, and a restart is not a negative rate", () => {
+  const sample = (steps, seconds) =>
+    parseMetrics(["# HELP steps", `steps ${steps}`, 'apus_runs{kind="a",status="sleeping"} 2',
+      'apus_runs{kind="a",status="waiting"} 3'].join("\n"), seconds * 1_000)
+  assert.deepEqual(rates([sample(10, 0), sample(30, 2), sample(1, 4)], "steps"), [10, undefined])
+  assert.deepEqual([...sample(0, 0).runs], [["a", { waiting: 5 }]])
 })

@@ -1,0 +1,72 @@
+// Derives the status of each operation. An entry stays "running" or "sleeping" in the history after its scope
+// has ended, and scopes have no entry until they end, so the status depends on the surrounding scopes.
+
+import { hasEnded, isOpen } from "./statuses.js"
+
+/** @typedef {import("./tree.js").Operation} Operation */
+/**
+ * The state of the scope around an operation.
+ * @typedef {"running" | "completed" | "failed" | "cancelled"} Context
+ */
+
+/** Whether the children of an operation run in parallel. @param {Operation} operation */
+export const isFork = ({ kind }) => kind === "join" || kind === "race" || kind === "fork"
+
+/** Sets `status`, `isLive` and the counts of all operations. @param {Operation} root @param {any} run */
+export function resolveStatuses(root, run) {
+  // A run that has a failure and has not ended is only running compensations.
+  const outcome = run.failure?.type === "cancelled by hand" ? "cancelled" : "failed"
+  const context = hasEnded(run.status) ? run.status : run.failure ? outcome : "running"
+  resolveChildren(root, context, run)
+  root.status = run.status ?? ""
+}
+
+/** @param {Operation} scope @param {Context} context @param {any} run */
+function resolveChildren(scope, context, run) {
+  const last = scope.children.findLast(child => !child.open?.isDetached)
+  for (const child of scope.children) {
+    if (isFork(scope)) child.kind = "branch"
+    const isPast = !isFork(scope) && child !== last && !child.open?.isDetached
+      || child.kind === "iteration" && Number(child.name.slice(1)) < scope.entry?.iteration
+    resolve(child, isPast ? "completed" : context, run)
+    scope.size += child.size
+    scope.failures += child.failures
+    scope.retries += child.retries
+    scope.isLive ||= child.isLive
+  }
+}
+
+/** @param {Operation} operation @param {Context} context @param {any} run */
+function resolve(operation, context, run) {
+  const { kind, entry, open } = operation
+  operation.status = statusOf(operation, context, run)
+  const { status } = operation
+  const isFinal = ["completed", "failed", "cancelled"].includes(status)
+  resolveChildren(operation, isFinal ? /** @type {Context} */ (status) : "running", run)
+  // Without a report from the node, a branch with nothing in progress may have finished or may be waiting.
+  if (kind === "branch" && !entry && !open && !operation.isLive && context !== "cancelled") {
+    operation.status = ""
+  }
+  const isStep = kind === "step" || kind === "rollback"
+  if (operation.status === "failed" && operation.failures === 0 || isStep && status === "timedOut") {
+    operation.failures++
+  }
+  operation.retries += Math.max(0, (open?.attempts ?? entry?.attempts ?? 1) - 1)
+  operation.isLive ||= isOpen(operation.status)
+}
+
+/** @param {Operation} operation @param {Context} context @param {any} run @returns {string} */
+function statusOf({ kind, status }, context, run) {
+  if (kind === "rollback") {
+    // A compensation runs after the scopes around it have ended.
+    if (status === "due") return hasEnded(run.status) ? "unused" : "ready"
+    return isOpen(status) && hasEnded(run.status) ? "cancelled" : status
+  }
+  if (status === "due") return context === "running" ? "retrying" : "cancelled"
+  if (status && !isOpen(status)) return status
+  if (context === "running") return status || "running"
+  // A loop that returns records its result, so this loop has thrown.
+  if (kind === "loop") return context === "cancelled" ? "cancelled" : "failed"
+  const isScope = ["iteration", "scope", "fork", "branch"].includes(kind)
+  return isScope ? context : "cancelled"
+}
