@@ -10,10 +10,8 @@ export function OrderProgress({ order }: { order: string }) {
   const [status, setStatus] = useState("pending")
 
   useEffect(() => {
-    connection?.on("statusUpdated", (next: string) => setStatus(next), {
-      // What happened before, or while the connection was lost.
-      subscribed: async () => setStatus((await connection.getState()).status),
-    })
+    // The actor retains its latest status, so it also arrives after a reload or a lost connection.
+    connection?.on("statusUpdated", (next: string) => setStatus(next))
   }, [connection])
 
   if (connStatus !== "connected") return <p>Connecting…</p>
