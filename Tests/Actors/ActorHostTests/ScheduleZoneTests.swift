@@ -120,9 +120,13 @@ struct ScheduleZoneTests {
         let shard = earlier.shards[0]
         await shard.executor.run {
             for actor in shard.live.values {
-                guard var schedule = actor.schedules["ring"] else { continue }
+                guard var schedule = actor.parts.schedules.book["ring"] else { continue }
                 schedule.rule = rule
-                actor.record(actor.schedules.set(schedule).map(TurnOperation.init)) {}
+                var (effects, turn) = (TurnEffects(), RecordableTurn())
+                effects.schedules = [.set(schedule)]
+                // Skips the check, which rejects the abbreviation.
+                actor.parts.schedules.apply(effects, to: &turn, actor)
+                actor.record(turn) {}
             }
         }
         try await earlier.stop()
