@@ -209,14 +209,21 @@ package struct DeclarationTable<Group: Declarations>: Sendable {
 
     init() {
         let group = Group()
-        members = Mirror(reflecting: group).children.compactMap { child in
-            guard let declared = child.value as? any Declared, let label = child.label else { return nil }
-            return (declared.explicitName ?? label, declared)
-        }
+        members = Self.members(of: group)
         names = Dictionary(
             members.map { (ObjectIdentifier($0.declared.identity), $0.name) },
             uniquingKeysWith: { first, _ in first })
         self.group = group
+    }
+
+    /// Returns the members of a group, including those of the groups that it contains.
+    private static func members(of group: any Declarations) -> [(name: String, declared: any Declared)] {
+        Mirror(reflecting: group).children.flatMap { child -> [(name: String, declared: any Declared)] in
+            guard let declared = child.value as? any Declared, let label = child.label else {
+                return (child.value as? any Declarations).map(members(of:)) ?? []
+            }
+            return [(declared.explicitName ?? label, declared)]
+        }
     }
 
     /// - Throws: `request.malformed` for a computed property, which makes a new declaration each time that it
