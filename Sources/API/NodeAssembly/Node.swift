@@ -64,6 +64,9 @@ public final class Node: Sendable {
     /// Group commits of the journal since the start; each is one fsync.
     public var journalCommits: UInt64 { store.commitCount }
 
+    /// The size of the records that the journal has committed since the start.
+    public var committedBytes: UInt64 { store.committedBytes }
+
     /// Partitions whose tables are open now.
     public var openTables: Int { store.openTablesCount }
 

@@ -125,6 +125,9 @@ public final class PartitionStore: Sendable {
     /// Group commits of the journal since the start; each is one fsync.
     public var commitCount: UInt64 { journalWriter.commits.load(ordering: .relaxed) }
 
+    /// The size of the records in these commits.
+    public var committedBytes: UInt64 { journalWriter.committedBytes.load(ordering: .relaxed) }
+
     /// How long these commits have taken together.
     public var commitSeconds: Double {
         Double(journalWriter.commitNanoseconds.load(ordering: .relaxed)) / 1e9

@@ -136,6 +136,8 @@ final class JournalWriter: Sendable {
     let commits = Atomic<UInt64>(0)
     /// What they have taken together.
     let commitNanoseconds = Atomic<UInt64>(0)
+    /// The size of the records in these commits.
+    let committedBytes = Atomic<UInt64>(0)
 
     /// Sets what is told of each group commit.
     func listen(_ onCommit: @escaping @Sendable (GroupCommit) -> Void) {
@@ -224,6 +226,9 @@ final class JournalWriter: Sendable {
         let (end, marks) = try work.writer.commit(work.taken, from: start)
         work.next = end
         commits.add(1, ordering: .relaxed)
+        var bytes = 0
+        for case .record(let record) in work.taken[start..<end] { bytes += record.bytes.count }
+        committedBytes.add(UInt64(bytes), ordering: .relaxed)
         commitNanoseconds.add(DispatchTime.now().uptimeNanoseconds - begun, ordering: .relaxed)
         applier.add(work.taken[start..<end], marks: marks)
         work.durable = work.batches.last { $0.end <= end }?.batch ?? work.durable
