@@ -25,7 +25,7 @@ import TimeAndChance
 public final class TestNode<R: Registry>: Sendable {
     /// A client that is connected to the node.
     public let client: Client<R>
-    private let living: LivingHost
+    let living: LivingHost
     private let faults = StepFaults()
     private let gateway: ClientGateway
     private let patience: Duration
@@ -49,6 +49,9 @@ public final class TestNode<R: Registry>: Sendable {
             service: living, host: "127.0.0.1", port: 0, logger: logger)
         client = try Client(R.self, node: "http://127.0.0.1:\(gateway.port)", logger: logger)
     }
+
+    /// The node's base URL, for tests that send HTTP requests.
+    public var url: String { "http://127.0.0.1:\(gateway.port)" }
 
     deinit {
         Task { [client, gateway, living] in await Self.end(client, gateway, living) }

@@ -39,6 +39,7 @@ package final class MemoryStore: HostStore {
         var onEvents: (@Sendable ([PartitionEvent]) -> Void)?
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
         var onCrash: [@Sendable () -> Void] = []
+        var afterRecords: (@Sendable (Int) -> Void)?
     }
 
     private let live = Mutex(Live())
@@ -114,6 +115,11 @@ package final class MemoryStore: HostStore {
         for body in crashed { body() }
     }
 
+    /// Calls `body` with ``recordCount`` after each append, before the host learns of the commit.
+    package func afterEachRecord(_ body: @escaping @Sendable (Int) -> Void) {
+        live.withLock { $0.afterRecords = body }
+    }
+
     package func onCrash(_ body: @escaping @Sendable () -> Void) {
         let isLate = live.withLock { live in
             if !live.isCrashed { live.onCrash.append(body) }
@@ -178,6 +184,7 @@ package final class MemoryStore: HostStore {
             return (kept, live.onEvents, crashed)
         }
         if !kept.isEmpty {
+            live.withLock { $0.afterRecords }?(recordCount)
             tell?(kept.map { .committed($0.partition, $0.position) })
             live.withLock { $0.onApplied }?(kept)
         }
