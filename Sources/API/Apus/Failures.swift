@@ -179,6 +179,8 @@ public struct StepAttempt: Sendable {
     public var step: String { path.description }
     /// The actor whose run it is, as `KIND/KEY`, for logs.
     public var actor: String { address.map { "\($0)" } ?? "" }
+    /// The maximum duration of the attempt, if it has one.
+    package var timeout: Duration?
     private let run: [UInt8]
     private let path: HistoryPath
     private let address: ActorAddress?

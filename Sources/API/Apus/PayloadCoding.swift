@@ -119,6 +119,13 @@ package enum PayloadCoding {
         {
             return value
         }
+        return try decode(type, from: bytes, using: decoder)
+    }
+
+    /// Decodes with another decoder's settings, for JSON that Apus did not write.
+    package static func decode<Value: Decodable>(
+        _ type: Value.Type, from bytes: [UInt8], using decoder: JSONDecoder
+    ) throws -> Value {
         let data = Data(bytes)
         do { return try decoder.decode(type, from: data) } catch DecodingError.keyNotFound {
             // Perhaps the type has gained the field, with a default.
