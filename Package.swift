@@ -245,7 +245,7 @@ let package = Package(
             "Apus",
             [
                 "SQLValues", "DeclaredTypes", "WorkflowCore", "ScheduleCore", "StreamCore", "AccessCore",
-                "ClientProtocol",
+                "ClientProtocol", httpTypes,
             ]),
         authoring("ApusModels", ["Apus", "ClientProtocol", "DeclaredTypes"]),
         client("ApusClient", ["Apus", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),
@@ -375,6 +375,7 @@ let package = Package(
         tests(
             of: "ActorHost", in: "Actors",
             [
+                "ReplyChannels",
                 "Apus", "WorkflowTrials", "RogueActors", "PartitionStore", "ClientProtocol", "MailboxCore",
                 "WorkflowCore", "DeclaredTypes", "TestAids", "ScheduleCore", "TimeZones", logging,
             ]),
@@ -412,6 +413,7 @@ let package = Package(
         tests(
             of: "ClusterHost", in: "Cluster",
             [
+                "ReplyChannels",
                 "ClusterMembership", "ActorHost", "Apus", "ClientProtocol", "ControlCore", "ConsensusCore",
                 "ConsensusStore", "PlacementCore", "ReplicationCore", "MailboxCore", "MembershipCore",
                 "PartitionStore", "MeshProtocol", "MeshTransport", logging,
@@ -440,6 +442,7 @@ let package = Package(
         tests(
             "ProductTests", in: "API",
             [
+                "ApusClient",
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "HTTPCalls",
                 "MeshProtocol", "MeshTransport", "NodeAssembly", "OperatorCommands", "TestAids", logging,
                 arguments,

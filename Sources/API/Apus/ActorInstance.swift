@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 import ClientProtocol
 import DeclaredTypes
@@ -10,13 +11,13 @@ import WorkflowCore
 /// One actor in memory, as the host sees it: without its types.
 package protocol ActorInstance: AnyObject, Sendable {
     /// The creating turn. Throws what `onCreate` throws.
-    func create(input: [UInt8]?, now: Timestamp) throws -> TurnEffects
+    func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects
     /// Takes up the stored state.
     func restore(state: [UInt8]?) throws
     func wake(now: Timestamp) throws -> TurnEffects
     func sleep(now: Timestamp) throws -> TurnEffects
     /// The turn that ends the actor because somebody outside asks for it.
-    func destroy(now: Timestamp) throws -> TurnEffects
+    func destroy(now: Timestamp, caller: RequestContext?) throws -> TurnEffects
     /// The turn that tells of a failure for good.
     func fail(_ failure: RunFailure, now: Timestamp) throws -> TurnEffects
     /// The turn that reports the cancellation of the run.
@@ -24,12 +25,14 @@ package protocol ActorInstance: AnyObject, Sendable {
     /// Performs an action, or a query, whose effects are nil.
     /// - Parameter scheduledAt: when it was to come by a schedule; nil: somebody asks for it.
     func perform(
-        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?
+        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?
     ) throws -> (output: [UInt8], effects: TurnEffects?)
     /// Performs an asynchronous action.
     @concurrent func perform(
         _ action: String, input: [UInt8], _ driver: any ActionDriver
     ) async throws -> [UInt8]
+    /// Calls `onRequest`, and sends its response through the driver.
+    @concurrent func respond(to request: RawRequest, _ driver: any ActionDriver) async throws
     /// The encoded state as of the last turn.
     var encodedState: [UInt8] { get }
     /// Executes the workflow from its beginning.
@@ -44,6 +47,10 @@ package protocol ActorKindDefinition: Sendable {
     var actions: [String] { get }
     /// The actions that await.
     var asyncActions: Set<String> { get }
+    /// The actions that return many values.
+    var streamActions: Set<String> { get }
+    /// Whether the kind declares `onRequest`.
+    var handlesRequests: Bool { get }
     /// Those of the actions that only read.
     var queries: Set<String> { get }
     var queues: [String: any QueueDeclaration] { get }
@@ -150,7 +157,7 @@ package struct DeadLetterUnfit: Error, CustomStringConvertible {
 /// A class, because each actor in memory refers to it.
 final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     typealias Performer =
-        @Sendable (TypedInstance<Definition>, [UInt8], Timestamp, Timestamp?) throws -> (
+        @Sendable (TypedInstance<Definition>, [UInt8], Timestamp, Timestamp?, RequestContext?) throws -> (
             [UInt8], TurnEffects?
         )
 
@@ -169,6 +176,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     private let validators: [String: Validator]
     let actions: [String]
     let asyncActions: Set<String>
+    let streamActions: Set<String>
     let queries: Set<String>
     let queues: [String: any QueueDeclaration]
     let events: Set<String>
@@ -183,6 +191,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         var asyncPerformers: [String: AsyncPerformer] = [:]
         var validators: [String: Validator] = [:]
         var queries: Set<String> = []
+        var streamActions: Set<String> = []
         for member in DeclarationTable<Definition.Actions>.shared.members {
             if let action = member.declared as? any ErasedAction<Definition> {
                 performers[member.name] = action.performer
@@ -190,13 +199,15 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
                 if action.isQuery { queries.insert(member.name) }
             } else if let action = member.declared as? any ErasedAsyncAction<Definition> {
                 asyncPerformers[member.name] = action.performer
+                if action.isStream { streamActions.insert(member.name) }
                 validators[member.name] = action.validator
             }
         }
         self.performers = performers
         self.asyncPerformers = asyncPerformers
         actions = (Array(performers.keys) + asyncPerformers.keys).sorted()
-        asyncActions = Set(asyncPerformers.keys)
+        asyncActions = Set(asyncPerformers.keys).subtracting(streamActions)
+        self.streamActions = streamActions
         self.validators = validators
         self.queries = queries
         var queues: [String: any QueueDeclaration] = [:]
@@ -230,7 +241,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
             ]
         }
         return MisnamedGroups.sentences(about: Definition.self, name)
-            + UncalledMethods.sentences(about: Definition.self, name) + authorizeSlips
+            + UncalledMethods.sentences(about: Definition.self, name) + onRequestSlips + authorizeSlips
             + empty(Definition.Actions.self, "Actions")
             + empty(Definition.Queues.self, "Queues") + empty(Definition.Events.self, "Events")
     }
@@ -260,9 +271,10 @@ extension ActorAction: ErasedAction {
         { bytes throws(ActorError) in _ = try PayloadCoding.decodeInput(Input.self, from: bytes) }
     }
     var performer: KindDefinition<Definition>.Performer {
-        { instance, bytes, now, scheduledAt in
+        { instance, bytes, now, scheduledAt, caller in
             let input = try PayloadCoding.decodeInput(Input.self, from: bytes)
-            let (output, effects) = try instance.turn(now: now, scheduledAt: scheduledAt) { turn in
+            let (output, effects) = try instance.turn(now: now, scheduledAt: scheduledAt, caller: caller) {
+                turn in
                 try body(&turn, input)
             }
             return (try PayloadCoding.encode(output), effects)
@@ -275,11 +287,8 @@ extension ActorQuery: ErasedAction {
     /// A query has no input to be wrong.
     var validator: KindDefinition<Definition>.Validator { { _ in } }
     var performer: KindDefinition<Definition>.Performer {
-        { instance, _, now, _ in
-            let view = ActorView<Definition>(
-                state: instance.state, key: instance.key, now: now, db: Database(instance.database, .read),
-                streams: instance.streams)
-            return (try PayloadCoding.encode(try body(view)), nil)
+        { instance, _, now, _, caller in
+            (try PayloadCoding.encode(try body(instance.view(now: now, caller: caller))), nil)
         }
     }
 }
@@ -320,11 +329,12 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     var state: Definition.State { live.withLock { $0.state } }
     package var encodedState: [UInt8] { live.withLock { $0.encoded } }
 
-    package func create(input: [UInt8]?, now: Timestamp) throws -> TurnEffects {
+    package func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
         let input = try input.map { bytes throws(ActorError) in
             try PayloadCoding.decodeInput(Definition.Input.self, from: bytes)
         }
-        return try turn(now: now) { turn in try kind.definition.onCreate(&turn, input: input) }.effects
+        return try turn(now: now, caller: caller) { turn in try kind.definition.onCreate(&turn, input: input)
+        }.effects
     }
 
     package func restore(state: [UInt8]?) throws {
@@ -349,8 +359,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         try turn(now: now) { turn in try kind.definition.onSleep(&turn) }.effects
     }
 
-    package func destroy(now: Timestamp) throws -> TurnEffects {
-        try turn(now: now) { turn in turn.destroy() }.effects
+    package func destroy(now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
+        try turn(now: now, caller: caller) { turn in turn.destroy() }.effects
     }
 
     package func fail(_ failure: RunFailure, now: Timestamp) throws -> TurnEffects {
@@ -362,12 +372,12 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     }
 
     package func perform(
-        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?
+        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?
     ) throws -> (output: [UInt8], effects: TurnEffects?) {
         guard let performer = kind.performers[action] else {
             throw ActorError.actionNotFound(action, kind: try ActorKind(kind.name), known: kind.actions)
         }
-        return try performer(self, input, now, scheduledAt)
+        return try performer(self, input, now, scheduledAt, caller)
     }
 
     @concurrent package func perform(
@@ -379,14 +389,21 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         return try await performer(self, input, driver)
     }
 
+    func view(now: Timestamp, caller: RequestContext?) -> ActorView<Definition> {
+        ActorView(
+            state: state, key: key, now: now, caller: caller, db: Database(database, .read), streams: streams)
+    }
+
     /// Runs a turn on a copy of the state and keeps the copy if it succeeds.
     func turn<Result>(
-        now: Timestamp, scheduledAt: Timestamp? = nil, _ body: (inout Turn<Definition>) throws -> Result
+        now: Timestamp, scheduledAt: Timestamp? = nil, caller: RequestContext? = nil,
+        _ body: (inout Turn<Definition>) throws -> Result
     ) throws -> (value: Result, effects: TurnEffects) {
         let before = live.withLock { $0 }
         var turn = Turn<Definition>(
             state: before.state, key: key, now: now, db: Database(database, .write), scheduledAt: scheduledAt,
             scheduleNumber: before.scheduleNumber, streams: streams)
+        turn.caller = caller
         let result = try body(&turn)
         if turn.destroys { try kind.definition.onDestroy(&turn) }
         if let failure = turn.encodingFailure { throw failure }

@@ -1,4 +1,6 @@
+import AccessCore
 import ApusIdentifiers
+import ClientProtocol
 import SQLValues
 import TimeAndChance
 
@@ -96,6 +98,9 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     /// The time at which a scheduled action was due, or `nil` if no schedule started this action.
     public var scheduledAt: Timestamp? { driver.scheduledAt }
 
+    /// The client that sent the request. See ``Turn/caller``.
+    public var caller: RequestContext? { driver.caller }
+
     /// The actor's state after its latest turn, returned when that turn is committed.
     public var state: Definition.State {
         get async throws {
@@ -120,9 +125,9 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     public func turn<Value: Codable & Sendable>(
         _ name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) async throws -> Value {
-        let instance = instance
+        let (instance, caller) = (instance, caller)
         let result = try await driver.turn(name) { now in
-            let (value, effects) = try instance.turn(now: now) { turn in try body(&turn) }
+            let (value, effects) = try instance.turn(now: now, caller: caller) { turn in try body(&turn) }
             return (try RecordedValue(encoding: value), effects)
         }
         switch result {
@@ -171,6 +176,11 @@ package protocol ActionDriver: AnyObject, Sendable {
     var idempotencyKey: String { get }
     /// nil: somebody asks for the action.
     var scheduledAt: Timestamp? { get }
+    var caller: RequestContext? { get }
+    /// The position after which a stream action resumes.
+    var streamPosition: String? { get }
+    /// Sends a part of a streamed reply. Suspends until the reader has credit.
+    @concurrent func yield(_ part: ReplyPart) async throws
     /// Returns when everything that the actor has done so far is committed.
     @concurrent func settle() async throws
     /// Runs a turn, or answers with what it returned under an earlier execution of the same request.
@@ -184,6 +194,8 @@ package protocol ActionDriver: AnyObject, Sendable {
 }
 
 extension ActorAsyncAction: ErasedAsyncAction {
+    var isStream: Bool { false }
+
     var validator: KindDefinition<Definition>.Validator {
         { bytes throws(ActorError) in _ = try PayloadCoding.decodeInput(Input.self, from: bytes) }
     }
@@ -200,6 +212,7 @@ extension ActorAsyncAction: ErasedAsyncAction {
 /// A member of `Actions` that awaits.
 protocol ErasedAsyncAction<Definition>: Sendable {
     associatedtype Definition: DurableActor
+    var isStream: Bool { get }
     var performer: KindDefinition<Definition>.AsyncPerformer { get }
     var validator: KindDefinition<Definition>.Validator { get }
 }

@@ -11,6 +11,8 @@ private protocol Shaped: Declared {
 extension ActorAction: Shaped {}
 extension ActorAsyncAction: Shaped {}
 extension ActorQuery: Shaped {}
+extension ActorQueryWithInput: Shaped {}
+extension ActorStreamAction: Shaped { fileprivate typealias Output = Value }
 extension QueueOf: Shaped {
     fileprivate typealias Input = Body
     fileprivate typealias Output = Reply
@@ -25,7 +27,8 @@ extension KindDefinition {
         }
         func member<Declaration: Shaped>(_ name: String, _ declared: Declaration) -> DeclaredKind.Member {
             DeclaredKind.Member(
-                name: name, input: shape(Declaration.Input.self), output: shape(Declaration.Output.self))
+                name: name, input: shape(Declaration.Input.self), output: shape(Declaration.Output.self),
+                isStream: (declared as? any ErasedAsyncAction)?.isStream ?? false)
         }
         func members<Group: Declarations>(_ group: Group.Type) -> [DeclaredKind.Member] {
             DeclarationTable<Group>.shared.members.compactMap { name, declared in

@@ -32,6 +32,8 @@ public protocol DurableActor: Sendable {
     associatedtype AuthorizeOutput = NoAuthorization
     /// The result type of `onCancel`. It is inferred; declare `onCancel` without a result.
     associatedtype CancelOutput = NoCancelHandler
+    /// The result type of `onRequest`. It is inferred; return an ``ActorHTTPResponse``.
+    associatedtype OnRequestOutput = NoRequestHandler
 
     /// The limits and timeouts of this kind.
     var options: ActorOptions { get }
@@ -60,6 +62,23 @@ public protocol DurableActor: Sendable {
     ///
     /// The turn commits together with the end of the run. If it throws, the run is still cancelled.
     func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws -> CancelOutput
+
+    /// Answers an HTTP request to a path below `/v2/actors/{kind}/{key}/request`.
+    ///
+    /// The method runs like an asynchronous action, and must return within `ActorOptions.actionTimeout`. An
+    /// `ActorError` that it throws becomes a JSON error response.
+    ///
+    /// ```swift
+    /// func onRequest(_ context: ActionContext<Self>, _ request: ActorHTTPRequest) async throws
+    ///     -> ActorHTTPResponse
+    /// {
+    ///     guard request.path == ["count"] else { return ActorHTTPResponse(status: .notFound) }
+    ///     return .text("\(try await context.state.count)")
+    /// }
+    /// ```
+    func onRequest(
+        _ context: ActionContext<Self>, _ request: ActorHTTPRequest
+    ) async throws -> OnRequestOutput
 
     /// Decides whether a client may perform a request that its token allows.
     ///
@@ -108,6 +127,17 @@ extension DurableActor {
     >
     /// A named, read-only entry point that sees the actor's latest state.
     public typealias Query<Output: Codable & Sendable> = ActorQuery<Self, Output>
+    /// A query that takes an input.
+    public typealias QueryWithInput<Input: Codable & Sendable, Output: Codable & Sendable> =
+        ActorQueryWithInput<
+            Self, Input, Output
+        >
+    /// A named entry point that returns many values, and can await other work and run turns between them.
+    ///
+    /// It has no time limit, and keeps its actor in memory. Its task is cancelled when the caller leaves.
+    public typealias StreamAction<Input: Codable & Sendable, Value: Codable & Sendable> = ActorStreamAction<
+        Self, Input, Value
+    >
 }
 
 extension DurableActor where AuthorizeOutput == NoAuthorization {

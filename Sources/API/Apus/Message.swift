@@ -1,8 +1,14 @@
+import AccessCore
 import WorkflowCore
 
 /// A message that a run took from one of its queues.
 public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Sendable {
     public let body: Body
+    /// The client that sent the message, directly or through an action of this actor.
+    ///
+    /// It is recorded in the history, so a replay sees the same value. It is `nil` for messages from runs,
+    /// schedules and other actors, and for messages that were stored before format version 3.
+    public let sender: RequestContext?
     /// The message's sequence number within its actor.
     public var number: UInt64 { taken.number }
     let taken: TakenMessage
@@ -13,6 +19,7 @@ public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     /// - Parameter record: of the operation that took it.
     init(_ taken: TakenMessage, node: WorkflowCore.Node, index: Int, _ record: RecordReader) throws {
         body = try record.read(Body.self, from: taken.body)
+        sender = try taken.sender.map(RequestContext.decode)
         self.taken = taken
         self.node = node
         self.index = index

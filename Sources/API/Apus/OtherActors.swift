@@ -23,6 +23,12 @@ public struct ActionsOf<Definition: DurableActor>: Sendable {
     ) -> ActionOfOther<NoInput, Output> {
         ActionOfOther { try DeclarationTable<Definition.Actions>.shared.name(path) }
     }
+
+    public subscript<Input, Output>(
+        dynamicMember path: KeyPath<Definition.Actions, ActorQueryWithInput<Definition, Input, Output>>
+    ) -> ActionOfOther<Input, Output> {
+        ActionOfOther { try DeclarationTable<Definition.Actions>.shared.name(path) }
+    }
 }
 
 /// An action of another actor, without its input.

@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 import ClientProtocol
 import StreamCore
@@ -25,6 +26,11 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     public let db: Database
     /// The time at which a scheduled action was due, or `nil` if no schedule started this turn.
     public let scheduledAt: Timestamp?
+    /// The client whose request started this turn, in an action, `onCreate` or `onDestroy`.
+    ///
+    /// It is `nil` in turns that a run, a schedule or another actor started, and for requests that were
+    /// forwarded before a cluster finished upgrading. Therefore never treat `nil` as a trusted caller.
+    public internal(set) var caller: RequestContext?
     var broadcasts: [(event: String, payload: [UInt8])] = []
     var messages: [OutgoingMessage] = []
     var posts: [OutgoingPost] = []
@@ -80,7 +86,8 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
             messages.append(
                 OutgoingMessage(
                     queue: try table.name(queue), body: try PayloadCoding.encode(body),
-                    rules: table.group[keyPath: queue].rules, delay: delay, options: options))
+                    rules: table.group[keyPath: queue].rules, delay: delay, options: options,
+                    sender: caller?.encoded()))
         } catch { encodingFailure = error }
     }
 
@@ -122,6 +129,8 @@ public struct ActorView<Definition: DurableActor>: Sendable {
     public let state: Definition.State
     public let key: ActorKey
     public let now: Timestamp
+    /// The client that sent the query. See ``Turn/caller``.
+    public let caller: RequestContext?
     /// The actor's SQLite database, for reading.
     public let db: Database
     let streams: any StreamSource
@@ -135,8 +144,14 @@ package struct OutgoingMessage: Sendable {
     package var delay: Duration
     /// Apart from the delay, which is exact above.
     package var options: MessageOptions
+    /// The encoded context of the client whose request caused the message.
+    package var sender: [UInt8]?
 
-    package init(queue: String, body: [UInt8], rules: QueueRules, delay: Duration, options: MessageOptions) {
+    package init(
+        queue: String, body: [UInt8], rules: QueueRules, delay: Duration, options: MessageOptions,
+        sender: [UInt8]? = nil
+    ) {
+        self.sender = sender
         self.queue = queue
         self.body = body
         self.rules = rules

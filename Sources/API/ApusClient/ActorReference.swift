@@ -54,6 +54,23 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
+    /// A query with an input: `try await client.shop("a").price("tea")`.
+    public subscript<Input, Output>(
+        dynamicMember path: KeyPath<Definition.Actions, ActorQueryWithInput<Definition, Input, Output>>
+    ) -> BoundAction<Input, Output> {
+        BoundAction(address, way) { () throws(ActorError) in
+            try DeclarationTable<Definition.Actions>.shared.name(path)
+        }
+    }
+
+    /// A stream action: `for try await number in client.timer("a").countdown(3) { … }`.
+    public subscript<Input, Value>(
+        dynamicMember path: KeyPath<Definition.Actions, ActorStreamAction<Definition, Input, Value>>
+    ) -> BoundStreamAction<Input, Value> {
+        let name = Result { try DeclarationTable<Definition.Actions>.shared.name(path) }
+        return BoundStreamAction(address: address, connection: way, name: name)
+    }
+
     /// Produces a compiler error for an action that the kind does not declare.
     @available(*, unavailable, message: "the kind has no action with this name and input type")
     @_disfavoredOverload
@@ -249,7 +266,7 @@ func unwrapped<Value>(_ body: () async throws(ClientError) -> Value) async throw
 }
 
 extension ClientError {
-    fileprivate var unwrapped: any Error {
+    var unwrapped: any Error {
         if case .actor(let error) = self { return error }
         return self
     }

@@ -45,6 +45,31 @@ public struct ValueStream<Element: Sendable>: AsyncSequence, Sendable {
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(stream: self) }
 }
 
+/// A stream action of one actor, ready to be called.
+public struct BoundStreamAction<Input: Codable & Sendable, Value: Codable & Sendable>: Sendable {
+    let address: ActorAddress
+    let connection: Result<ApusConnection, ClientError>
+    let name: Result<String, any Error>
+
+    /// Returns the action's values. Pass `position` to resume after a value that you already have.
+    public func callAsFunction(_ input: Input, after position: String? = nil) -> ValueStream<Value> {
+        ValueStream(
+            start: {
+                let call = RequestFrame.Operation.call(
+                    action: try name.get(), input: Payload(try PayloadCoding.encode(input)))
+                return try StreamReader(
+                    try connection.mapError(\.unwrapped).get(), address, call, after: position, timeout: nil)
+            }, decode: { try PayloadCoding.decode(Value.self, from: $0.payload.bytes) })
+    }
+}
+
+extension BoundStreamAction where Input == NoInput {
+    /// Returns the action's values. Pass `position` to resume after a value that you already have.
+    public func callAsFunction(after position: String? = nil) -> ValueStream<Value> {
+        self(NoInput(), after: position)
+    }
+}
+
 extension ApusConnection {
     /// Calls an action that returns a stream, with a JSON input. Creates the actor if necessary.
     /// - Parameters:

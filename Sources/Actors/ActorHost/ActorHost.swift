@@ -1,3 +1,4 @@
+import AccessCore
 import Apus
 import ApusIdentifiers
 import CApusAllocator
@@ -160,8 +161,11 @@ public final class ActorHost: ActorService {
         let number = nextToken.add(1, ordering: .relaxed).oldValue
         // The token encodes the partition, so that `abandon` searches only that partition's requests.
         let token = RequestToken(rawValue: number * UInt64(ring.partitionCount) + UInt64(partition.rawValue))
-        let deadline = request.timeLeftMillis.map {
-            ShardRequest.deadline(in: $0, from: shard.time.clock.reading().monotonic)
+        var (request, deadline) = (request, nil as UInt64?)
+        if let millis = request.timeLeftMillis {
+            let reading = shard.time.clock.reading()
+            deadline = ShardRequest.deadline(in: millis, from: reading.monotonic)
+            request.context?.deadline = reading.wall + .milliseconds(Int64(min(millis, 1 << 40)))
         }
         let work = ShardRequest(
             token: token, request: request, partition: partition, deadline: deadline, reply: reply)

@@ -66,12 +66,12 @@ public struct MailboxCore: Sendable {
     /// - Returns: nil if the queue holds `capacity` messages.
     public mutating func enqueue(
         _ body: [UInt8], to queue: String, capacity: Int, at time: UInt64, requester: [UInt8]?,
-        visibleAt: UInt64 = 0, priority: UInt8 = 0, keyHash: UInt64 = 0
+        visibleAt: UInt64 = 0, priority: UInt8 = 0, keyHash: UInt64 = 0, sender: [UInt8]? = nil
     ) -> QueuedMessage? {
         guard count(in: queue) < capacity else { return nil }
         let message = QueuedMessage(
             number: nextNumber, queue: queue, body: body, enqueuedAt: time, requester: requester,
-            visibleAt: visibleAt, priority: priority, keyHash: keyHash)
+            visibleAt: visibleAt, priority: priority, keyHash: keyHash, sender: sender)
         nextNumber += 1
         queues[queue, default: Queue()].insert(message)
         return message
@@ -163,6 +163,7 @@ public struct MailboxCore: Sendable {
             // The history entry stores more than the body. The constant also keeps the number of messages
             // below the limit of the entry's decoder.
             bytes += 48 + message.queue.utf8.count + message.body.count + (message.requester?.count ?? 0)
+            bytes += message.sender?.count ?? 0
             taken.append(message)
         }
         return taken

@@ -3,8 +3,8 @@ import ByteCoding
 /// A message that waits in a queue of an actor.
 public struct QueuedMessage: Hashable, Sendable {
     /// Version 1 has neither time, priority nor delivery; a message that needs none of them is still written
-    /// so. Version 3 adds the hash of the sender's key.
-    public static let version: UInt8 = 3
+    /// so. Version 3 adds the hash of the sender's key, and version 4 the sender's request context.
+    public static let version: UInt8 = 4
 
     /// Its place in the order of arrival over all queues of the actor; its identifier in storage.
     public var number: UInt64
@@ -22,11 +22,15 @@ public struct QueuedMessage: Hashable, Sendable {
     public var delivery: UInt64
     /// A hash of the deduplication or idempotency key under which it was sent; 0 if there was none.
     public var keyHash: UInt64
+    /// The encoded `RequestContext` of the client that sent it; nil if there is none.
+    public var sender: [UInt8]?
 
     public init(
         number: UInt64, queue: String, body: [UInt8], enqueuedAt: UInt64, requester: [UInt8]?,
-        visibleAt: UInt64 = 0, priority: UInt8 = 0, delivery: UInt64 = 1, keyHash: UInt64 = 0
+        visibleAt: UInt64 = 0, priority: UInt8 = 0, delivery: UInt64 = 1, keyHash: UInt64 = 0,
+        sender: [UInt8]? = nil
     ) {
+        self.sender = sender
         self.keyHash = keyHash
         self.number = number
         self.queue = queue
@@ -47,7 +51,7 @@ public struct QueuedMessage: Hashable, Sendable {
 
     public func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + 48)
-        let version: UInt8 = keyHash != 0 ? 3 : isPlain ? 1 : 2
+        let version: UInt8 = sender != nil ? 4 : keyHash != 0 ? 3 : isPlain ? 1 : 2
         writer.byte(version)
         writer.varint(number)
         writer.string(queue)
@@ -60,6 +64,7 @@ public struct QueuedMessage: Hashable, Sendable {
             writer.varint(delivery)
         }
         if version > 2 { writer.fixed(keyHash) }
+        if let sender { writer.blob(sender) }
         return writer.bytes
     }
 
@@ -82,6 +87,7 @@ public struct QueuedMessage: Hashable, Sendable {
             message.delivery = try reader.varint()
         }
         if version > 2 { message.keyHash = try reader.fixed() }
+        if version > 3 { message.sender = try reader.blob() }
         try reader.finish()
         return message
     }

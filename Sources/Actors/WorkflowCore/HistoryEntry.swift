@@ -35,11 +35,14 @@ public struct TakenMessage: Hashable, Sendable {
     public var delivery: UInt64
     /// A hash of the key under which it was sent; 0 if there was none.
     public var keyHash: UInt64
+    /// The encoded `RequestContext` of the client that sent it; nil if there is none.
+    public var sender: [UInt8]?
 
     public init(
         number: UInt64, queue: String, body: [UInt8], requester: [UInt8]?, priority: UInt8 = 0,
-        delivery: UInt64 = 1, keyHash: UInt64 = 0
+        delivery: UInt64 = 1, keyHash: UInt64 = 0, sender: [UInt8]? = nil
     ) {
+        self.sender = sender
         self.keyHash = keyHash
         self.number = number
         self.queue = queue
@@ -142,8 +145,9 @@ public struct HistoryEntry: Hashable, Sendable {
     /// Version 1 does not tell a taken message's priority and delivery, version 2 knows no messages to other
     /// actors, version 3 no interrupted attempts, version 4 no branches and nothing that is undone,
     /// version 5 no results of steps that failed, version 6 no versions of the code, version 7 no errors with
-    /// a value, version 8 no input digest. An entry is written in the oldest version that can hold it.
-    public static let version: UInt8 = 9
+    /// a value, version 8 no input digest, version 9 no senders of messages. An entry is written in the oldest
+    /// version that can hold it.
+    public static let version: UInt8 = 10
     /// How many failed attempts a step's entry keeps.
     public static let failuresMax = 20
 
@@ -176,7 +180,7 @@ public struct HistoryEntry: Hashable, Sendable {
     /// Encodes into memory that is used again: what the writer held before is forgotten.
     public func encode(to writer: inout ByteWriter) {
         writer.removeAll()
-        let version = inputDigest == .empty ? operation.version : 9
+        let version = max(operation.version, inputDigest == .empty ? 1 : 9)
         writer.byte(version)
         writer.varint(sequence)
         path.write(to: &writer)
@@ -224,6 +228,7 @@ extension HistoryOperation {
     /// The first version that can tell it.
     fileprivate var version: UInt8 {
         switch self {
+        case .next(_, let taken?) where taken.contains(where: { $0.sender != nil }): 10
         case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.delivery != 1 } ? 2 : 1
         case .step(.retrying(_, let interruptions), _, _, _): interruptions > 0 ? 4 : 1
         case .step(.uncommitted, _, _, _), .rollback(.uncommitted, _, _, _): 6
@@ -437,6 +442,7 @@ extension TakenMessage {
         writer.byte(priority)
         writer.varint(delivery)
         if version > 8 { writer.varint(keyHash) }
+        if version > 9 { writer.optional(sender) { $0.blob($1) } }
     }
 
     fileprivate static func read(
@@ -452,6 +458,9 @@ extension TakenMessage {
             message.delivery = try reader.varint()
         }
         if version > 8 { message.keyHash = try reader.varint() }
+        if version > 9 {
+            message.sender = try reader.optional { reader throws(WireError) in try reader.blob() }
+        }
         return message
     }
 }

@@ -6,9 +6,11 @@ package struct DeclaredKind: Hashable, Sendable {
         package var input: TypeShape?
         /// What comes back; nil: nothing.
         package var output: TypeShape?
+        /// Whether the action returns many values of the type `output`.
+        package var isStream: Bool
 
-        package init(name: String, input: TypeShape?, output: TypeShape?) {
-            (self.name, self.input, self.output) = (name, input, output)
+        package init(name: String, input: TypeShape?, output: TypeShape?, isStream: Bool = false) {
+            (self.name, self.input, self.output, self.isStream) = (name, input, output, isStream)
         }
     }
 

@@ -61,6 +61,7 @@ package enum OpenAPIText {
     private static func call(_ action: DeclaredKind.Member, of kind: DeclaredKind) -> JSON {
         let output = object([("output", action.output.map(schema) ?? ["type": "null"])])
         var call = operation("Call \(action.name)", of: kind, answer: output)
+        if action.isStream { call["responses", "200"] = eventStream(action.output.map(schema) ?? [:]) }
         if let input = action.input { call["requestBody"] = content(schema(input), isRequired: true) }
         return ["parameters": key, "post": call]
     }
@@ -81,11 +82,15 @@ package enum OpenAPIText {
 
     private static func follow(_ event: DeclaredKind.Event, of kind: DeclaredKind) -> JSON {
         var follow = operation("Subscribe to \(event.name)", of: kind, answer: [:])
-        follow["responses", "200"] = [
-            "description": "A stream of server-sent events",
-            "content": ["text/event-stream": ["schema": schema(event.payload)]],
-        ]
+        follow["responses", "200"] = eventStream(schema(event.payload))
         return ["parameters": key, "get": follow]
+    }
+
+    private static func eventStream(_ schema: JSON) -> JSON {
+        [
+            "description": "A stream of server-sent events",
+            "content": ["text/event-stream": ["schema": schema]],
+        ]
     }
 
     private static func operation(_ summary: String, of kind: DeclaredKind, answer: JSON) -> JSON {

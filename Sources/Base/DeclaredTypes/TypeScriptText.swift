@@ -13,11 +13,12 @@ package enum TypeScriptText {
         var lines = ["state: \(write(kind.state, 4))"]
         if let input = kind.input { lines.append("input: \(write(input, 4))") }
         let groups = [
-            ("actions", kind.actions.map { method($0, "input") }),
+            ("actions", kind.actions.filter { !$0.isStream }.map { method($0, "input") }),
+            ("streams", kind.actions.filter(\.isStream).map { method($0, "input") }),
             ("queues", kind.queues.map { method($0, "body") }),
             ("events", kind.events.map { "\(quoted($0.name)): \(write($0.payload, 6))" }),
         ]
-        for (name, members) in groups {
+        for (name, members) in groups where name != "streams" || !members.isEmpty {
             lines.append(
                 members.isEmpty
                     ? "\(name): {}" : "\(name): {\n      \(members.joined(separator: "\n      "))\n    }")

@@ -163,6 +163,10 @@ public final class ClusterService: ActorService {
             return ended(attempt, .notSent, request.stream, stripe)
         }
         let version = maps.formatVersion
+        if version < .v3, case .http = request.operation {
+            let error = ActorError.upgradePending("forwarding a request to onRequest", needs: .v3)
+            return ended(attempt, .answered(.failure(error)), nil, stripe)
+        }
         let id = exchange.assumeIsolated { exchange in
             exchange.call(.request(request.readable(at: version)), at: node) { [self] outcome in
                 ended(attempt, outcome.explained(for: request, at: version), request.stream, stripe)

@@ -52,6 +52,12 @@ extension ByteWriter {
             optional(timeoutMillis) { $0.varint($1) }
             self.options(options)
         case .destroy: byte(8)
+        case .http(let request):
+            byte(9)
+            string(request.method)
+            string(request.target)
+            headers(request.headers)
+            blob(request.body)
         // A node that does not know the command refuses the action at once.
         case .database(let request): self.operation(.action(request.action, input: request.document))
         case .steer(let steering): self.operation(.action(steering.action, input: steering.document))
@@ -197,6 +203,10 @@ extension ByteReader {
             let timeout = try optional { reader throws(WireError) in try reader.varint() }
             return .request(queue: queue, body: body, timeoutMillis: timeout, options: try options())
         case 8: return .destroy
+        case 9:
+            return .http(
+                RawRequest(
+                    method: try string(), target: try string(), headers: try headers(), body: try blob()))
         case let kind: throw .unknown(what: "request operation", value: UInt64(kind))
         }
     }

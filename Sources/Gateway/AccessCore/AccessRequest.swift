@@ -16,11 +16,30 @@ public struct AccessRequest: Hashable, Sendable {
         case awaitRun
         /// Looks at state, history, changes or database.
         case read
+
+        /// Sends an HTTP request to `onRequest`. It is a reserved action, so that existing `switch`
+        /// statements stay exhaustive; match it before `.action`.
+        public static let httpRequest = action("@request")
+    }
+
+    /// The method and the path of a request to `onRequest`.
+    public struct HTTP: Hashable, Sendable {
+        /// The method, such as `GET`.
+        public var method: String
+        /// The decoded segments of the path below the actor's prefix, as the handler sees them.
+        public var path: [String]
+
+        public init(method: String, path: [String]) { (self.method, self.path) = (method, path) }
     }
 
     /// The key of the actor, which need not exist.
     public var key: ActorKey
     public var operation: Operation
+    /// The details of an `.httpRequest` operation, and otherwise `nil`.
+    public var http: HTTP?
 
     public init(key: ActorKey, operation: Operation) { (self.key, self.operation) = (key, operation) }
+
+    /// Describes a request to `onRequest`.
+    public init(key: ActorKey, http: HTTP) { (self.key, operation, self.http) = (key, .httpRequest, http) }
 }

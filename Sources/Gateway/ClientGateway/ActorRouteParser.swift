@@ -60,6 +60,16 @@ struct ActorRouteParser {
         case ("events", 2):
             try allow("GET", "HEAD")
             return .events(address, try Self.name(route), after: parameter("lastEventId"), unlessActor: nil)
+        case ("request", _):
+            let target = "/" + route.dropFirst().joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
+            guard RawRequest.path(of: target) != nil else {
+                throw .init(error: .badRequest("the path is not percent-encoded UTF-8"))
+            }
+            guard method != "CONNECT" else {
+                throw HTTPRoute.notAllowed(
+                    method, ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
+            }
+            return .actor(address, .request(target: target))
         case ("history", 1):
             try allow("GET", "HEAD")
             if parameter("form") == "stored" { return .actor(address, .savedRun) }

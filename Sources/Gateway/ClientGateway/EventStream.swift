@@ -51,6 +51,7 @@ final class EventStream: StreamedBody {
     }
 
     var acceptsComment: Bool { true }
+    var hasKnownLength: Bool { false }
 
     /// The client reconnects after any end, and receives the error then.
     func fail(with error: ActorError) -> Bool { true }

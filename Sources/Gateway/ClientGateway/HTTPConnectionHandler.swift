@@ -151,7 +151,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         default: break
         }
         let isAsked = gateway.access.askKind(
-            of: address, about: .init(request.operation), exchange.pass,
+            of: address, about: .init(request.operation), http: .init(request.operation), exchange.pass,
             reply: inbox.verdictHandler(for: self) { self.submit(request, exchange, $0) })
         if !isAsked { submit(request, exchange, .notAsked) }
     }
@@ -162,7 +162,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         var request = request
         request.context = RequestContext(trace: exchange.trace)
         if request.operation.mayStream {
-            let position = exchange.lastEventID.flatMap { ReplyPart.isValid(position: $0) ? $0 : nil }
+            let position = exchange.streamPosition
             exchange.channel = ReplyChannel(StreamStart(position: position)) { [inbox] part in
                 inbox.post(.part(id: number, part), to: receiver)
             }
@@ -214,7 +214,11 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         if case .streaming(let body as ReplyBody, _) = phase { return receive(delivery, for: body) }
         guard case .answering(let exchange) = phase else { return }
         switch delivery {
-        case .part(let id, let part): if id == exchange.number { beginBody(exchange, with: part) }
+        case .part(let id, let part):
+            guard id == exchange.number else { return }
+            if gateway.departure.hasBegun { exchange.keepAlive = false }
+            let body = ReplyBody(exchange, startingWith: part, service: gateway.service)
+            begin(body, head: body.head, exchange)
         case .reply(let id, let result):
             guard id == exchange.number else { return }
             exchange.channel.take()?.close()
@@ -358,14 +362,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         phase = .streaming(body, keepAlive: exchange.keepAlive && head.version == .http1_1)
         context?.write(wrapOutboundOut(.head(head)), promise: nil)
         if exchange.method == .HEAD { return endStream() }
-        if isStopping { return endStream(.moved) }
+        if isStopping, !body.hasKnownLength { return endStream(.moved) }
         // Some clients report the head only together with the first bytes of the body.
         write(body.acceptsComment ? EventStream.comment : ByteBuffer(), units: 0)
-    }
-
-    private func beginBody(_ exchange: HTTPExchange, with part: ReplyPart) {
-        let body = ReplyBody(exchange, rawHeaders: nil, service: gateway.service)
-        begin(body, head: HTTPAnswer.eventStreamHead(for: exchange), exchange)
     }
 
     private func receive(_ delivery: Delivery, for body: ReplyBody) {
@@ -404,18 +403,17 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     private func write(_ bytes: ByteBuffer, units: Int) {
-        guard case .streaming = phase, let context else { return }
+        guard case .streaming(let body, _) = phase, let context else { return }
         let written = context.eventLoop.makePromise(of: Void.self)
-        let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
         let count = units > 0 ? bytes.readableBytes : 0
-        written.futureResult.whenSuccess { bound.value.streamed(bytes: count, units: units) }
+        written.futureResult.assumeIsolated().whenSuccess { self.streamed(body, bytes: count, units: units) }
         activity.watch.noteWrite(pending: true)
         activity.watch.note(.streaming)
         context.writeAndFlush(wrapOutboundOut(.body(.byteBuffer(bytes))), promise: written)
     }
 
-    private func streamed(bytes: Int, units: Int) {
-        guard case .streaming(let stream, _) = phase else { return }
+    private func streamed(_ stream: any StreamedBody, bytes: Int, units: Int) {
+        guard case .streaming(let current, _) = phase, current === stream else { return }
         let goesOn = stream.written(bytes: bytes, units: units)
         if stream.isWritten {
             activity.watch.noteWrite(pending: false)
@@ -437,7 +435,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             return
         }
         phase = .finishing(Ending(keepAlive: keepAlive && !isStopping, lingers: false))
-        finish()
+        if context?.channel.isWritable == true { finish() }
     }
 
     // MARK: Endings
@@ -459,7 +457,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case is GatewayStopping:
             isStopping = true
             if case .idle = phase { context.close(promise: nil) }
-            if case .streaming = phase { endStream(.moved) }
+            if case .streaming(let body, _) = phase, !body.hasKnownLength { endStream(.moved) }
         case ChannelEvent.inputClosed:
             if case .finishing(var ending) = phase {
                 ending.keepAlive = false
@@ -483,20 +481,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             return
         }
         switch phase {
-        case .idle, .receiving: answer(HTTPAnswer(Self.refusal(of: failure)), closing: true)
+        case .idle, .receiving: answer(HTTPAnswer(ActorError(failure)), closing: true)
         case .answering, .streaming, .finishing, .draining, .closed: break
         }
     }
 
     private static let bodyOfStrangers = 64 << 10
-
-    private static func refusal(of failure: HTTPParserError) -> ActorError {
-        switch failure {
-        case .headerOverflow:
-            ActorError(.headTooLarge, "the request headers are too large")
-        case .invalidVersion:
-            ActorError(.versionNotSupported, "only HTTP/1.0 and HTTP/1.1 are supported")
-        default: .badRequest("the request is not valid HTTP/1.1")
-        }
-    }
 }

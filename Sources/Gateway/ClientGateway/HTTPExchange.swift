@@ -32,6 +32,8 @@ final class HTTPExchange {
     let isPreflight: Bool
     let declaredBytes: Int?
     private let isMultipart: Bool
+    /// nil unless the request is for `onRequest`.
+    private(set) var raw: RawExchange?
     var keepAlive: Bool
     var isHTTP10: Bool
     var body = ByteBuffer()
@@ -76,6 +78,9 @@ final class HTTPExchange {
             self.route = .success(route)
             switch route {
             case .actor(_, .action), .actor(_, .getOrCreate): bodyBytesMax = configuration.inputBytesMax
+            case .actor(_, .request):
+                bodyBytesMax = configuration.inputBytesMax
+                raw = RawExchange(head: head, hidesToken: configuration.access.operatorDigest != nil)
             case .cluster: bodyBytesMax = min(configuration.bodyBytesMax, Self.clusterBodyBytesMax)
             default: bodyBytesMax = configuration.bodyBytesMax
             }
@@ -84,6 +89,9 @@ final class HTTPExchange {
             bodyBytesMax = configuration.bodyBytesMax
         }
     }
+
+    /// The position after which a streamed reply resumes. `onRequest` interprets the header itself.
+    var streamPosition: String? { raw == nil && lastEventID?.isEmpty == false ? lastEventID : nil }
 
     /// Tells the service that the client no longer waits for the reply.
     func abandon(at service: any ActorService) {
@@ -186,6 +194,9 @@ final class HTTPExchange {
             }
             timeLeftMillis = millis
         }
+        if case .action = verb, let position = streamPosition, !ReplyPart.isValid(position: position) {
+            throw .invalidPosition
+        }
         let operation: ActorRequest.Operation
         switch verb {
         case .getOrCreate:
@@ -203,6 +214,9 @@ final class HTTPExchange {
         case .steer(let name): operation = .steer(try steering(name))
         case .database(let command):
             operation = .database(DatabaseRequest(command, try payload(field: "body") ?? .null))
+        case .request(let target):
+            guard let raw else { throw .internalError }
+            operation = .http(raw.request(target: target, body: body))
         case .queue(let name): operation = try queueOperation(name)
         }
         return ActorRequest(
@@ -342,6 +356,7 @@ struct HTTPAnswer {
         )
         headers.add(name: "access-control-allow-private-network", value: "true")
         headers.add(name: "access-control-max-age", value: "600")
+        exchange.raw?.allowPreflight(in: &headers)
     }
 
     func head(for exchange: HTTPExchange?, keepAlive: Bool) -> HTTPResponseHead {
@@ -392,6 +407,15 @@ struct HTTPAnswer {
 }
 
 extension ActorError {
+    init(_ failure: HTTPParserError) {
+        self =
+            switch failure {
+            case .headerOverflow: ActorError(.headTooLarge, "the request headers are too large")
+            case .invalidVersion: ActorError(.versionNotSupported, "only HTTP/1.0 and HTTP/1.1 are supported")
+            default: .badRequest("the request is not valid HTTP/1.1")
+            }
+    }
+
     fileprivate static let foreignOrigin = ActorError(
         .foreignOrigin,
         "requests from this origin are not allowed; start the node with --allow-origin to allow them")

@@ -7,6 +7,8 @@ package enum HTTPRoute: Hashable {
         case getOrCreate, describe, destroy, history, previousHistory, savedRun, firings, awaitRun
         case action(String)
         case queue(String)
+        /// A request for `onRequest`, with its path and query below the actor's prefix.
+        case request(target: String)
         /// One of `Steering.names`.
         case steer(String)
         case database(DatabaseRequest.Command)
@@ -99,6 +101,8 @@ package enum HTTPRoute: Hashable {
             separator: UInt8(ascii: "/"), omittingEmptySubsequences: false
         ).map(Substring.init)
         guard segments.count > 1, segments.last?.isEmpty == true else { return segments }
+        // The path of a request for `onRequest` belongs to the actor.
+        if segments[0] == "v2", segments.count > 5, segments[4] == "request" { return segments }
         let isOfKey =
             segments[0] == "actors" && segments.count > 2 || segments[0] == "v2" && segments.count == 4
         let hasName =
@@ -256,31 +260,7 @@ package enum HTTPRoute: Hashable {
     }
 
     /// nil for a broken escape or bytes that are not UTF-8.
-    static func percentDecoded(_ segment: Substring) -> String? {
-        guard segment.utf8.contains(UInt8(ascii: "%")) else { return String(segment) }
-        var bytes: [UInt8] = []
-        var rest = segment.utf8.makeIterator()
-        while let byte = rest.next() {
-            guard byte == UInt8(ascii: "%") else {
-                bytes.append(byte)
-                continue
-            }
-            guard let high = rest.next().flatMap(hexValue), let low = rest.next().flatMap(hexValue) else {
-                return nil
-            }
-            bytes.append(high << 4 | low)
-        }
-        return String(validating: bytes, as: UTF8.self)
-    }
-
-    private static func hexValue(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case 0x30...0x39: byte - 0x30
-        case 0x41...0x46: byte - 0x41 + 10
-        case 0x61...0x66: byte - 0x61 + 10
-        default: nil
-        }
-    }
+    static func percentDecoded(_ segment: Substring) -> String? { segment.percentDecoded }
 }
 
 extension ClusterOperation {

@@ -1,5 +1,6 @@
 import ClientProtocol
 import NIOCore
+import NIOHTTP1
 import ReplyChannels
 
 /// A response body that is written while it is produced. It stays on its connection's event loop.
@@ -8,6 +9,8 @@ protocol StreamedBody: AnyObject {
     var pass: AccessPass { get set }
     /// Whether a comment line may be inserted now, to keep an idle connection open.
     var acceptsComment: Bool { get }
+    /// Whether the body will end soon, so that a stopping node should wait for it.
+    var hasKnownLength: Bool { get }
     /// Whether all output has reached the socket.
     var isWritten: Bool { get }
 
@@ -43,7 +46,9 @@ extension ByteBuffer {
 /// The producer gets its credit back when the output has reached the socket.
 final class ReplyBody: StreamedBody {
     let exchange: HTTPExchange
+    let head: HTTPResponseHead
     var pass: AccessPass
+    let hasKnownLength: Bool
     private let service: any ActorService
     private let isRaw: Bool
     private let isEventStream: Bool
@@ -53,18 +58,25 @@ final class ReplyBody: StreamedBody {
     /// The last two bytes of a raw body. A comment may follow only a complete event.
     private var tail: [UInt8] = [0x0A, 0x0A]
 
-    /// - Parameter rawHeaders: The headers of a raw response, or nil if the body consists of values.
-    init(_ exchange: HTTPExchange, rawHeaders: [RawHeader]?, service: any ActorService) {
+    /// - Parameter part: The first part of the reply, which decides between values and a raw response.
+    init(_ exchange: HTTPExchange, startingWith part: ReplyPart, service: any ActorService) {
+        var rawHeaders: [RawHeader]?
+        if case .head(let status, let headers) = part {
+            rawHeaders = headers
+            head = RawExchange.responseHead(status: status, headers, for: exchange)
+        } else {
+            head = HTTPAnswer.eventStreamHead(for: exchange)
+        }
         self.exchange = exchange
         self.service = service
         pass = exchange.pass
         isRaw = rawHeaders != nil
-        let names = rawHeaders?.map { ($0.name.lowercased(), $0.value.lowercased()) }
-        isEventStream =
-            names.map { headers in
-                headers.contains { $0 == "content-type" && $1.hasPrefix("text/event-stream") }
-                    && !headers.contains { name, _ in name == "content-length" || name == "content-encoding" }
-            } ?? true
+        func header(_ name: String) -> String? { rawHeaders?.first { $0.name == name }?.value }
+        hasKnownLength = header("content-length") != nil
+        let isPlainEventStream =
+            header("content-type")?.hasPrefix("text/event-stream") == true
+            && header("content-encoding") == nil
+        isEventStream = !isRaw || isPlainEventStream && !hasKnownLength
     }
 
     var acceptsComment: Bool { isEventStream && tail == [0x0A, 0x0A] && output.readableBytes == 0 }

@@ -51,6 +51,8 @@ public struct ActorRequest: Sendable {
         case steer(Steering)
         /// Reads or changes the actor's database past its code. Answered with an output.
         case database(DatabaseRequest)
+        /// Passes an HTTP request to `onRequest`; creates the actor if it is absent. The reply is streamed.
+        case http(RawRequest)
     }
 
     public var target: ActorAddress

@@ -42,13 +42,19 @@ package struct OperationTraits: Sendable {
 
 extension ActorRequest.Operation {
     /// Whether the reply can have many values.
-    package var mayStream: Bool { if case .action = self { true } else { false } }
+    package var mayStream: Bool {
+        switch self {
+        case .action, .http: true
+        default: false
+        }
+    }
 
     /// The table of operations.
     package var traits: OperationTraits {
         switch self {
         case .getOrCreate, .create: .init("create", .call, .creates, .needsIdentity)
         case .action: .init("action", .call, .creates, .needsIdentity, needsCode: true)
+        case .http: .init("request", .call, .creates, .needsIdentity, needsCode: true)
         case .send, .request: .init("send", .call, .creates, .needsIdentity, needsCode: true)
         case .describe, .history, .previousHistory, .savedRun, .firings:
             .init("read", .read, .never, .readOnly)

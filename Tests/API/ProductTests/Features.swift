@@ -1,7 +1,8 @@
 /// The features that the whole-product test combines.
 enum Features {
     static let all: [any Feature.Type] = [
-        Upgrades.self, Actions.self, Migrations.self, Databases.self, Schedules.self, Queues.self,
+        Upgrades.self, Actions.self, StreamedReplies.self, Migrations.self, Databases.self, Schedules.self,
+        Queues.self,
         IdempotencyKeys.self, Orders.self,
         ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Time.self, Hibernation.self,
         Crashes.self, Deployments.self, ActionLimits.self, RunLimits.self,

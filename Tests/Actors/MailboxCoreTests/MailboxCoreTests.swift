@@ -97,9 +97,17 @@ struct MailboxCoreTests {
             }
             #expect(throws: WireError.self) { try QueuedMessage.decode(bytes + [0]) }
         }
-        #expect(throws: WireError.version(what: "queued message", found: 4, newest: 3)) {
-            try QueuedMessage.decode([4])
+        #expect(throws: WireError.version(what: "queued message", found: 5, newest: 4)) {
+            try QueuedMessage.decode([5])
         }
+    }
+
+    @Test func aMessageWithASenderHasVersion4() throws {
+        let message = QueuedMessage(
+            number: 1, queue: "q", body: [49], enqueuedAt: 2, requester: nil, sender: [0, 2])
+        let bytes: [UInt8] = [4, 1, 1, 113, 1, 49, 2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 2]
+        #expect(message.encoded() == bytes)
+        #expect(try QueuedMessage.decode(bytes) == message)
     }
 
     @Test("A40: the last events of a name are kept and restored, and their bytes never change")

@@ -193,9 +193,20 @@ struct GoldenTests {
         #expect(try RunRecord.decode(head + digest + open) == record)
     }
 
+    @Test func aTakenMessageWithASenderHasVersion10() throws {
+        let message = TakenMessage(number: 1, queue: "q", body: [49], requester: nil, sender: [0, 2])
+        let entry = HistoryEntry(
+            sequence: 1, path: HistoryPath([]), recordedAt: 2,
+            operation: .next(deadline: nil, taken: [message]))
+        let bytes = entry.encoded()
+        #expect(bytes.first == 10)
+        #expect(bytes.suffix(16) == [0, 1, 1, 1, 1, 113, 1, 49, 0, 0, 1, 0, 1, 2, 0, 2])
+        #expect(try HistoryEntry.decode(bytes) == entry)
+    }
+
     @Test func foreignVersionsAndTags() {
-        #expect(throws: WireError.version(what: "history entry", found: 10, newest: 9)) {
-            try HistoryEntry.decode([10] + Self.head.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 11, newest: 10)) {
+            try HistoryEntry.decode([11] + Self.head.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.head(.race) + [16, 1])

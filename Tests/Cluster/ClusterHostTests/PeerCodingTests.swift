@@ -129,11 +129,11 @@ struct PeerCodingTests {
 
     @Test("A newer version is refused with its number")
     func versions() {
-        #expect(throws: WireError.version(what: "call between nodes", found: 2, newest: 1)) {
-            try PeerCall.decode([2, 0, 2])
+        #expect(throws: WireError.version(what: "call between nodes", found: 3, newest: 2)) {
+            try PeerCall.decode([3, 0, 2])
         }
-        #expect(throws: WireError.version(what: "response between nodes", found: 2, newest: 1)) {
-            try PeerAnswer.decode([2, 0, 1, 6])
+        #expect(throws: WireError.version(what: "response between nodes", found: 3, newest: 2)) {
+            try PeerAnswer.decode([3, 0, 1, 6])
         }
         #expect(throws: WireError.version(what: "messages between nodes", found: 2, newest: 1)) {
             try MailFrame.decode([2, 0])

@@ -23,6 +23,18 @@ extension FuzzTarget {
         return nil
     }
 
+    public static let requestContext = FuzzTarget("RequestContext", corpus: [context.encoded(), [0, 2]]) {
+        bytes in
+        _ = TraceContext(traceparent: String(decoding: bytes, as: UTF8.self))
+        guard let context = try? RequestContext.decode(bytes) else { return nil }
+        return (try? RequestContext.decode(context.encoded())) == context ? nil : "a context changed"
+    }
+
+    private static let context = RequestContext(
+        name: "ann", connection: ConnectionID(rawValue: 9),
+        trace: TraceContext(
+            traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", tracestate: "a=1"))
+
     private static let written: AccessBook = {
         var book = AccessBook()
         for byte in [9, 4] as [UInt8] {

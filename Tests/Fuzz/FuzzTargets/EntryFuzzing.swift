@@ -31,7 +31,10 @@ extension FuzzTarget {
         let attempt = AttemptRecord(startedAt: 1, endedAt: 2, failure: failure)
         let taken = TakenMessage(number: 1 << 40, queue: "jobs", body: Array("{}".utf8), requester: [1, 2])
         let sent = SentMessage(target: "order/a", partition: 255, number: 1 << 40)
+        var signed = taken
+        signed.sender = [0, 2]
         let operations: [HistoryOperation] = [
+            .next(deadline: nil, taken: [signed, taken]),
             .step(.started, attempts: 1, failures: [], startedAt: 5),
             .step(.completed(value: Array("42".utf8)), attempts: 2, failures: [attempt], startedAt: 5),
             .step(.retrying(at: 99), attempts: 1, failures: [attempt], startedAt: 5),

@@ -39,7 +39,8 @@ extension FuzzTarget {
         #"{"type":"call","id":7,"kind":"counter","key":["b/ü"],"action":"add","input":4,"seq":5,"acked":3}"#,
         #"{"type":"request","id":9,"kind":"c","key":[""],"queue":"q","body":[1,{}],"timeoutMs":5,"seq":6}"#,
         #"{"type":"subscribe","id":9,"kind":"c","key":["k"],"event":"changed"}"#,
-        #"{"type":"cancel","id":9}"#, #"{"type":"ping"}"#,
+        #"{"type":"cancel","id":9}"#, #"{"type":"ping"}"#, #"{"type":"credit","id":9,"credit":8}"#,
+        #"{"type":"call","id":9,"kind":"k","key":"a","action":"a","credit":8,"after":"7"}"#,
         #"{"type":"map","id":9,"after":17,"waitMs":25000}"#,
         #"{"type":"get","id":7,"kind":"c","key":["k"],"epoch":9}"#,
     ]
@@ -48,5 +49,6 @@ extension FuzzTarget {
         #"{"type":"welcome","version":1,"node":"apus"}"#, #"{"type":"reply","id":7,"output":{"a":"\u00e9"}}"#,
         #"{"type":"error","id":7,"error":{"group":"g","code":"c","message":"m","metadata":{"a":"b"}}}"#,
         #"{"type":"event","id":9,"payload":[1,2.5e3,null,true]}"#, #"{"type":"pong"}"#,
+        #"{"type":"opened","id":9}"#, #"{"type":"value","id":9,"at":"7","value":[1]}"#,
     ]
 }

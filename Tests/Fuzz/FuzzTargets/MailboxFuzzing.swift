@@ -107,6 +107,7 @@ extension FuzzTarget {
         QueuedMessage(
             number: 9, queue: "later", body: [1], enqueuedAt: 7, requester: nil, visibleAt: 1 << 50,
             priority: 9),
+        QueuedMessage(number: 9, queue: "q", body: [1], enqueuedAt: 7, requester: nil, sender: [0, 2]),
     ]
 
     /// A session that has acknowledged every number there is.

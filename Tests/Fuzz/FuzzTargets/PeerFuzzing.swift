@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 import ClientProtocol
 import ClusterHost
@@ -40,7 +41,11 @@ extension FuzzTarget {
                 .subscribe(event: "e", of: actor, start: nil),
                 .subscribe(event: "e", of: actor, start: EventStart(after: "57.3")),
             ]
-        return bodies.map { PeerCall(id: 300, body: $0).encoded() }
+        let raw = RawRequest(method: "GET", target: "/a", headers: [RawHeader("h", "v")], body: [255])
+        var request = ActorRequest(target: actor, operation: .http(raw))
+        request.context = RequestContext(name: "ann")
+        let streamed = PeerCall(id: 300, body: .request(request), stream: StreamStart(position: "7"))
+        return (bodies + [.credit(9)]).map { PeerCall(id: 300, body: $0).encoded() } + [streamed.encoded()]
     }()
 
     private static let answers: [[UInt8]] = {
@@ -48,7 +53,9 @@ extension FuzzTarget {
         let bodies: [PeerAnswer.Body] = [
             .reply(.created(true, Payload("{}"))), .reply(.output(Payload("2"))), .reply(.accepted(77)),
             .reply(.timedOut), .failure(error), .event(Payload("4")),
-            .event(Payload("5"), at: "57.3"), .ending(error),
+            .event(Payload("5"), at: "57.3"), .ending(error), .part(.opened), .part(.bytes([255])),
+            .part(.value(Payload("6"), position: "7")),
+            .part(.head(status: 200, headers: [RawHeader("h", "v")])),
         ]
         return bodies.map { PeerAnswer(id: 300, body: $0).encoded() }
     }()

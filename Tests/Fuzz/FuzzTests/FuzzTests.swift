@@ -85,6 +85,8 @@ struct FuzzTests {
         "MailboxCore/Messages/UndeliveredMessages": "UndeliveredMessage",
         "AccessCore/AccessBook": "AccessBook",
         "AccessCore/AccessGrant": "AccessBook",
+        "AccessCore/RequestContext": "RequestContext",
+        "AccessCore/TraceContext": "RequestContext",
         "TimeZones/ZoneFile": "ZoneFile",
         "ScheduleCore/Schedule": "ScheduleBook",
         "ScheduleCore/ScheduleRule": "ScheduleBook",

@@ -74,6 +74,8 @@ struct AccessMatrixTests {
         ("GET", "/actors/counter/a/events/changed", nil, ["call", "operate"]),
         ("PUT", "/actors/counter/a", nil, ["call", "operate"]),
         ("POST", "/actors/counter/a/actions/count", "null", ["call", "operate"]),
+        ("GET", "/v2/actors/counter/a/request", nil, ["call", "operate"]),
+        ("DELETE", "/v2/actors/counter/a/request/history", nil, ["call", "operate"]),
         ("POST", "/actors/counter/a/queues/requests", #"{"body":1}"#, ["call", "operate"]),
         ("POST", "/actors/counter/a/database/query", #"{"sql":"SELECT 1"}"#, ["read", "operate"]),
         ("POST", "/actors/counter/a/database/query", #"{"sql":"DROP","write":true}"#, ["operate"]),
@@ -135,7 +137,10 @@ struct AccessMatrixTests {
             func request(_ id: UInt64, _ operation: RequestFrame.Operation) -> ClientFrame {
                 .request(id: id, RequestFrame(target: address, operation: operation))
             }
+            var streamed = RequestFrame(target: address, operation: .call(action: "count", input: .null))
+            streamed.credit = 1
             let asked: [(ClientFrame, Set<String>)] = [
+                (.request(id: 20, streamed), ["call", "operate"]),
                 (request(1, .get), ["read", "operate"]), (request(2, .history), ["read", "operate"]),
                 (request(3, .call(action: "count", input: .null)), ["call", "operate"]),
                 (request(4, .call(action: "apus:pause", input: Payload("{}"))), ["operate"]),

@@ -1,3 +1,4 @@
+import ByteCoding
 import ClientProtocol
 import MailboxCore
 import TimeAndChance
@@ -39,6 +40,9 @@ extension ActorRequest {
             case .send(let queue, let body, let options): (["send", queue] + options.names, body)
             case .request(let queue, let body, _, let options): (["request", queue] + options.names, body)
             case .destroy: (["destroy"], nil)
+            // The body need not be JSON, so it is compared byte for byte.
+            case .http(let request):
+                (["http", request.method, request.target, String(XXH64.hash(request.body))], nil)
             case .steer(let steering): (["manage", steering.name], steering.document)
             case .database(let request): (["database", request.command.rawValue], request.document)
             case .describe, .history, .previousHistory, .savedRun, .firings, .awaitRun: (["read"], nil)

@@ -26,14 +26,22 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
         let instance = actor.instance
         task = Task(executorPreference: self) { [self] in
             let result: Result<[UInt8], any Error>
-            do { result = .success(try await instance.perform(action.name, input: input, self)) } catch {
-                result = .failure(error)
-            }
+            do { result = .success(try await execute(input, instance)) } catch { result = .failure(error) }
             actor.shard.executor.perform {
-                actor.whenFree { actor.parts.actions.finish(action, result, actor) }
+                actor.whenFree { self.owner.finish(action, result, actor) }
             }
         }
     }
+
+    private func execute(_ input: [UInt8], _ instance: any ActorInstance) async throws -> [UInt8] {
+        guard let request = action.httpRequest else {
+            return try await instance.perform(action.name, input: input, self)
+        }
+        try await instance.respond(to: request, self)
+        return Payload.null.bytes
+    }
+
+    private var owner: any ActionOwner { action.stream == nil ? actor.parts.actions : actor.parts.streaming }
 
     func cancel() { task.map(actor.shard.cancel) }
 
@@ -42,6 +50,8 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
     // MARK: ActionDriver
 
     var scheduledAt: Timestamp? { action.scheduledAt }
+    var caller: RequestContext? { action.caller }
+    var streamPosition: String? { action.stream?.position }
 
     /// Starts an operation on the shard, and waits until it is resumed or the epoch ends.
     @concurrent private func onShard<Value: Sendable>(
@@ -69,6 +79,12 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
         }
     }
 
+    @concurrent func yield(_ part: ReplyPart) async throws {
+        try await onShard { [actor, action] (call: OpenOperation<Void>) in
+            actor.whenFree { actor.parts.streaming.yield(part, of: action, actor, call.resume) }
+        }
+    }
+
     @concurrent func rows(_ sql: SQL) async throws -> [SQLRow] {
         try await onShard { [actor, action] call in
             actor.whenFree { actor.parts.actions.read(sql, for: action, actor, call.resume) }
@@ -78,7 +94,9 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
     @concurrent func call(_ outgoing: OutgoingCall) async throws -> [UInt8] {
         let reply: ActorReply = try await onShard { [actor, action] call in
             guard !actor.lifecycle.isLost, !action.isOver else { return call.lose() }
-            let (now, deadline) = (actor.now.rawValue, action.deadline.rawValue)
+            // A stream has no deadline, so each of its calls gets the full timeout.
+            let limit = action.stream == nil ? action.deadline : actor.now + actor.kind.options.actionTimeout
+            let (now, deadline) = (actor.now.rawValue, limit.rawValue)
             let request = ActorRequest(
                 target: outgoing.target, operation: .action(outgoing.action, input: Payload(outgoing.input)),
                 timeLeftMillis: deadline > now ? (deadline - now) / 1_000 : 0)
@@ -97,15 +115,15 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
 
     func describe(isTurn: Bool) -> String { "the action \"\(action.name)\" of \(actor.address)" }
 
-    /// `ActorOptions.actionTimeout` limits the action instead.
-    func holdMax(isTurn: Bool) -> Duration? { nil }
+    /// `ActorOptions.actionTimeout` limits the action instead. A stream has no such limit, but must suspend.
+    func holdMax(isTurn: Bool) -> Duration? { action.stream == nil ? nil : actor.kind.options.actionTimeout }
 
     func lost(_ loss: GuestLoss, isTurn: Bool) {
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"
         actor.logger.critical("\(reason)")
         // The action may have timed out while its trap was located.
         guard !action.isOver || loss.isTrap else { return }
-        if !action.isOver { actor.parts.actions.fail(action, .codeTrapped, actor) }
+        if !action.isOver { owner.fail(action, .codeTrapped, actor) }
         actor.whenFree { self.actor.strike(reason, isLast: false) }
     }
 }

@@ -19,10 +19,14 @@ extension LiveActor {
         }
         digestInput()
         instance = enter(.state) { kind.makeInstance(key: address.key, database: database) }
+        let caller =
+            if case .request(let request) = shard.caller { request.request.context } else {
+                nil as RequestContext?
+            }
         let inputBytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
         var (_, turn) = try performTurn(.hook("onCreate"), others: inputBytes) {
             try parts.database.migrateNewActor(self)
-            return ((), try instance.create(input: input, now: time))
+            return ((), try instance.create(input: input, now: time, caller: caller))
         }
         let made = turn.operations.byteCount + turn.posts.reduce(inputBytes) { $0 + message($1).byteCount }
         let (_, waking) = try performTurn(.hook("onWake"), others: made) {
@@ -128,7 +132,10 @@ extension LiveActor {
     }
 
     /// Whether something runs that a change of owner would cut off.
-    var isWorking: Bool { lifecycle.isActive && (turn != nil || run.attempts > 0 || !actions.isEmpty) }
+    var isWorking: Bool {
+        lifecycle.isActive
+            && (turn != nil || run.attempts > 0 || !actions.isEmpty || parts.streaming.hasOpeningReply)
+    }
 
     @discardableResult
     func hibernateIfPossible() -> Bool {

@@ -52,7 +52,17 @@ extension LiveActor: TurnHost {
     }
 }
 
-extension LiveActor: ActionHost {
+extension LiveActor: StreamingHost {
+    func confirmOwnership(_ reply: @escaping @Sendable (Bool) -> Void) {
+        shard.store.confirmRead(partition, reply)
+    }
+
+    func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
+        // Used on the shard only, like the actor.
+        nonisolated(unsafe) let body = body
+        return { [self] value in shard.executor.post { self.whenFree { body(value) } } }
+    }
+
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask {
         ActionExecution(action, input: input, of: self)
     }

@@ -18,6 +18,9 @@ extension LiveActor {
             return refuseParked(request, refusal)
         }
         switch request.request.operation {
+        case .action(let name, let input) where kind.streamActions.contains(name):
+            parts.streaming.start(name, input, request, self)
+        case .http: parts.streaming.start("onRequest", .null, request, self)
         case .action(let name, let input): parts.actions.perform(name, input, request, self)
         case .send(let queue, let body, let options):
             parts.queues.send(body, to: queue, options, waits: false, nil, request, self)
@@ -25,7 +28,7 @@ extension LiveActor {
             parts.queues.send(body, to: queue, options, waits: true, timeout, request, self)
         case .destroy:
             parts.actions.respond(to: request, .hook("onDestroy"), self) {
-                (.destroyed, try instance.destroy(now: now))
+                (.destroyed, try instance.destroy(now: now, caller: request.request.context))
             }
         case .database(let use): parts.database.perform(use, request, self)
         // The shard answers all other operations itself.

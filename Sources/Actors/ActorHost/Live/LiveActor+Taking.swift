@@ -135,6 +135,7 @@ extension TakenMessage {
     init(_ message: QueuedMessage) {
         self.init(
             number: message.number, queue: message.queue, body: message.body, requester: message.requester,
-            priority: message.priority, delivery: message.delivery, keyHash: message.keyHash)
+            priority: message.priority, delivery: message.delivery, keyHash: message.keyHash,
+            sender: message.sender)
     }
 }

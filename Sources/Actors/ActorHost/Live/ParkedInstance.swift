@@ -14,12 +14,14 @@ final class ParkedInstance: ActorInstance {
         self.refusal = refusal
     }
 
-    func create(input: [UInt8]?, now: Timestamp) throws -> TurnEffects { throw refusal }
+    func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
+        throw refusal
+    }
     func restore(state: [UInt8]?) {}
     func wake(now: Timestamp) -> TurnEffects { TurnEffects() }
     func sleep(now: Timestamp) -> TurnEffects { TurnEffects() }
 
-    func destroy(now: Timestamp) -> TurnEffects {
+    func destroy(now: Timestamp, caller: RequestContext?) -> TurnEffects {
         var effects = TurnEffects()
         effects.destroys = true
         return effects
@@ -29,12 +31,16 @@ final class ParkedInstance: ActorInstance {
     func cancel(_ cancellation: RunCancellation, now: Timestamp) -> TurnEffects { TurnEffects() }
 
     func perform(
-        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?
+        _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?
     ) throws -> (output: [UInt8], effects: TurnEffects?) { throw refusal }
 
     @concurrent func perform(
         _ action: String, input: [UInt8], _ driver: any ActionDriver
     ) async throws -> [UInt8] { throw refusal }
+
+    @concurrent func respond(to request: RawRequest, _ driver: any ActionDriver) async throws {
+        throw refusal
+    }
 
     @concurrent func run(_ driver: any RunDriver) async throws -> [UInt8] { throw RunClosed() }
 }

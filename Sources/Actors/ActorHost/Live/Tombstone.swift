@@ -69,7 +69,7 @@ extension LiveActor {
         commit.removeAll()
         // Requests under way get their answer now, and the same one when they are repeated.
         var extra = extra + cancelChildren()
-        for action in parts.actions.running {
+        for action in parts.actions.running + parts.streaming.running {
             if let identity = action.identity { extra += remember(identity, .destroyed) }
         }
         run.replaceRecord(

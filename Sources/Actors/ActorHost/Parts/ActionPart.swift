@@ -13,7 +13,7 @@ protocol ActionHost: TurnHost {
 
 /// Performs actions. A synchronous action is one turn. An asynchronous action is a task with any number of
 /// turns, whose results are stored until it succeeds, so that a repeated request does not repeat them (A13).
-final class ActionPart: ActorPart {
+final class ActionPart: ActorPart, ActionOwner {
     /// In the order of their start, and therefore of their deadlines.
     private(set) var running: [RunningAction] = []
     private var startCount: UInt64 = 0
@@ -28,15 +28,19 @@ final class ActionPart: ActorPart {
     func perform(_ name: String, _ input: Payload, _ request: ShardRequest, _ host: any ActionHost) {
         guard !host.kind.asyncActions.contains(name) else { return start(name, input, request, host) }
         respond(to: request, .action(name), isQuery: host.kind.queries.contains(name), host) {
-            try call(name, input.bytes, outputBytesMax: RecordedValue.bytesMax, host)
+            try call(
+                name, input.bytes, outputBytesMax: RecordedValue.bytesMax, caller: request.request.context,
+                host)
         }
     }
 
     /// Calls the code of a synchronous action, inside a turn.
     func call(
-        _ name: String, _ input: [UInt8], outputBytesMax: Int, _ host: any TurnHost
+        _ name: String, _ input: [UInt8], outputBytesMax: Int, caller: RequestContext? = nil,
+        _ host: any TurnHost
     ) throws -> (ActorReply, TurnEffects?) {
-        let (output, effects) = try host.instance.perform(name, input: input, now: host.now, scheduledAt: nil)
+        let (output, effects) = try host.instance.perform(
+            name, input: input, now: host.now, scheduledAt: nil, caller: caller)
         guard output.count <= outputBytesMax else {
             throw ActorError.tooLarge("the action's output", limit: outputBytesMax)
         }
@@ -77,21 +81,8 @@ final class ActionPart: ActorPart {
             return action.requests.append(request)
         }
         guard running.count < host.settings.waitersMax else { return request.reply(.failure(.overloaded)) }
-        do {
-            if identity != nil { try loadTurnResults(host) }
-            // As for other actions, invalid input does not use up the key.
-            if request.request.clientKey != nil {
-                try host.turns.validate { try host.kind.validate(input: input.bytes, of: name) }
-            }
-        } catch { return request.reply(.failure(host.turns.publicError(error, of: "action \(name)"))) }
-        guard host.isActive else { return request.reply(.failure(.moved)) }
-        // The key must be bound before the action has any effect: its turns and its calls to other services
-        // are identified by the key, even if the action fails or the node crashes.
-        let binding = deduplication.bindKey(of: request.request, host)
-        if !binding.isEmpty { host.record(binding) {} }
-        startCount += 1
-        let action = RunningAction(
-            name, for: request, number: startCount, deadline: host.now + host.kind.options.actionTimeout)
+        let action = RunningAction(name, for: request, number: takeNumber(), host)
+        guard admit(action, input, host) else { return }
         running.append(action)
         host.touch()
         host.deadlinesChanged()
@@ -99,7 +90,33 @@ final class ActionPart: ActorPart {
         host.whenCommitted { if !action.isOver { action.task = host.launch(action, input: input.bytes) } }
     }
 
-    /// Answers the requests of an action whose code has returned.
+    func takeNumber() -> UInt64 {
+        startCount += 1
+        return startCount
+    }
+
+    /// Prepares the turns of an action and binds its idempotency key.
+    /// - Returns: false if the request was rejected.
+    func admit(_ action: RunningAction, _ input: Payload, _ host: any TurnHost) -> Bool {
+        let request = action.requests[0]
+        do {
+            if action.identity != nil { try loadTurnResults(host) }
+            // As for other actions, invalid input does not use up the key.
+            if request.request.clientKey != nil, action.httpRequest == nil {
+                try host.turns.validate { try host.kind.validate(input: input.bytes, of: action.name) }
+            }
+            guard host.isActive else { throw ActorError.moved }
+        } catch {
+            request.reply(.failure(host.turns.publicError(error, of: action.subject)))
+            return false
+        }
+        // The key must be bound before the action has any effect: its turns and its calls to other services
+        // are identified by the key, even if the action fails or the node crashes.
+        let binding = deduplication.bindKey(of: request.request, host)
+        if !binding.isEmpty { host.record(binding) {} }
+        return true
+    }
+
     func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost) {
         guard !action.isOver else { return }
         switch result {
@@ -107,7 +124,7 @@ final class ActionPart: ActorPart {
             let reply = ActorReply.output(Payload(output))
             remove(action, cancelling: false, host)
             let memory = deduplication.remember(action.requests[0].request, .result(.success(reply)), host)
-            host.record(memory + deleteTurnResults(of: action)) { action.reply(.success(reply)) }
+            host.record(memory + deleteTurnResults(of: action.identity)) { action.reply(.success(reply)) }
         case .success: fail(action, .tooLarge("the action's output", limit: RecordedValue.bytesMax), host)
         case .failure(let error):
             // The results of its turns stay stored, so a repetition continues after them.
@@ -117,7 +134,6 @@ final class ActionPart: ActorPart {
         }
     }
 
-    /// Cancels an action and fails its requests, without waiting for its code.
     func fail(_ action: RunningAction, _ error: ActorError, _ host: any PartHost) {
         remove(action, cancelling: true, host)
         host.whenCommitted { action.reply(.failure(error)) }
@@ -212,8 +228,9 @@ final class ActionPart: ActorPart {
         turnResults = results
     }
 
-    private func deleteTurnResults(of action: RunningAction) -> [TurnOperation] {
-        guard let identity = action.identity else { return [] }
+    /// Returns the operations that delete the stored results of a request's turns.
+    func deleteTurnResults(of identity: RequestIdentityID?) -> [TurnOperation] {
+        guard let identity else { return [] }
         let range = ActionTurn.range(of: identity)
         let own = (turnResults ?? [:]).keys.filter { $0.starts(with: range.from) }
         guard !own.isEmpty else { return [] }

@@ -8,6 +8,7 @@ final class ActorParts {
     let schedules = SchedulePart()
     let queues: QueuePart
     let actions: ActionPart
+    let streaming: StreamingPart
     let database: DatabasePart
 
     /// The earliest times of all parts as of the last `refreshTimes`. They are cached because each step
@@ -20,6 +21,7 @@ final class ActorParts {
             LiveDatabase(pages, among: others, isSimulated: isSimulated), pages, deduplication)
         queues = QueuePart(deduplication, outbox)
         actions = ActionPart(deduplication)
+        streaming = StreamingPart(actions)
     }
 
     /// Visits the parts in the order in which their operations appear in a record.
@@ -30,6 +32,7 @@ final class ActorParts {
         try visit(schedules)
         try visit(outbox)
         try visit(actions)
+        try visit(streaming)
         try visit(database)
     }
 

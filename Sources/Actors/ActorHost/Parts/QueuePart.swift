@@ -1,3 +1,4 @@
+import AccessCore
 import Apus
 import ApusIdentifiers
 import ByteCoding
@@ -66,7 +67,8 @@ final class QueuePart: ActorPart {
         return mailbox.enqueue(
             message.body, to: message.queue, capacity: message.rules.capacity, at: now.rawValue,
             requester: requester, visibleAt: message.delay > .zero ? (now + message.delay).rawValue : 0,
-            priority: message.options.priority, keyHash: key.map { XXH64.hash(Array($0.utf8)) } ?? 0)
+            priority: message.options.priority, keyHash: key.map { XXH64.hash(Array($0.utf8)) } ?? 0,
+            sender: host.admission.version >= .v3 ? message.sender : nil)
     }
 
     private func rememberKey(
@@ -83,7 +85,7 @@ final class QueuePart: ActorPart {
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
         effects.messages.reduce(0) {
             $0 + 128 + 2 * $1.queue.utf8.count + ($1.options.deduplicationKey?.utf8.count ?? 0)
-                + $1.body.count
+                + $1.body.count + ($1.sender?.count ?? 0)
         }
     }
 
@@ -178,7 +180,8 @@ final class QueuePart: ActorPart {
         expire(in: [queue], host)
         let outgoing = OutgoingMessage(
             queue: queue, body: body.bytes, rules: rules,
-            delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options)
+            delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options,
+            sender: request.request.context?.encoded())
         let identity = request.request.identityInActor
         guard
             let message = enqueue(
@@ -290,7 +293,7 @@ final class QueuePart: ActorPart {
             number: message.number, queue: message.queue, body: message.body, enqueuedAt: host.now.rawValue,
             requester: message.requester,
             visibleAt: visibility > .zero ? (host.now + visibility).rawValue : 0,
-            priority: message.priority, delivery: delivery, keyHash: message.keyHash)
+            priority: message.priority, delivery: delivery, keyHash: message.keyHash, sender: message.sender)
         mailbox.restore(queued)
         return .put(queued)
     }
@@ -315,7 +318,8 @@ final class QueuePart: ActorPart {
             let rules = host.kind.queues[queue]?.rules
         else { return [] }
         let letter = OutgoingMessage(
-            queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions())
+            queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
+            sender: message.sender)
         if let queued = enqueue(letter, host) { return [.put(queued)] }
         host.logger.error("dropped message \(message.number) of \(host.address): queue \"\(queue)\" is full")
         return []

@@ -1,3 +1,4 @@
+import Apus
 import ClientProtocol
 import MailboxCore
 import TimeAndChance
@@ -7,6 +8,14 @@ protocol ActionTask: AnyObject {
     func cancel()
     /// The action has timed out, and its code may block a thread permanently.
     func giveUp()
+}
+
+/// The part that answers a running action.
+protocol ActionOwner: AnyObject {
+    /// Answers the requests of an action whose code has returned.
+    func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost)
+    /// Cancels an action and fails its requests, without waiting for its code.
+    func fail(_ action: RunningAction, _ error: ActorError, _ host: any PartHost)
 }
 
 /// An asynchronous action that has started, and the requests that wait for it.
@@ -20,6 +29,11 @@ final class RunningAction: @unchecked Sendable {
     let identity: RequestIdentityID?
     let scheduledAt: Timestamp?
     let deadline: Timestamp
+    let caller: RequestContext?
+    /// nil unless the reply is streamed.
+    let stream: StreamStart?
+    /// nil unless the code is `onRequest`.
+    let httpRequest: RawRequest?
     /// The first request, followed by its repetitions.
     var requests: [ShardRequest]
     var task: (any ActionTask)?
@@ -28,12 +42,23 @@ final class RunningAction: @unchecked Sendable {
     private var unnamedTurns: UInt64 = 0
     private var turnNames: Set<[UInt8]> = []
 
-    init(_ name: String, for request: ShardRequest, number: UInt64, deadline: Timestamp) {
-        (self.name, self.number, self.deadline) = (name, number, deadline)
-        identity = request.request.identity?.identityInActor
+    init(
+        _ name: String, for request: ShardRequest, number: UInt64, stream: StreamStart? = nil,
+        _ host: any PartHost
+    ) {
+        (self.name, self.number, self.stream) = (name, number, stream)
+        deadline = host.now + host.kind.options.actionTimeout
+        caller = request.request.context
+        httpRequest = if case .http(let raw) = request.request.operation { raw } else { nil }
+        // A resumed stream skips turns, so the stored results of its first attempt would not fit.
+        identity = stream?.position == nil ? request.request.identity?.identityInActor : nil
         scheduledAt = request.scheduledAt
         requests = [request]
     }
+
+    /// Names the code in log messages.
+    var subject: String { httpRequest == nil ? "action \(name)" : name }
+    var hasTurns: Bool { unnamedTurns > 0 || !turnNames.isEmpty }
 
     /// Identifies the next turn; nil if the action has already used the name.
     func nextTurn(_ name: String?) -> ActionTurn.Name? {

@@ -135,7 +135,7 @@ final class SchedulePart: ActorPart {
         do {
             var (output, turn) = try host.turns.perform(.action(firing.action)) {
                 let (output, effects) = try host.instance.perform(
-                    firing.action, input: firing.input, now: host.now, scheduledAt: firing.due)
+                    firing.action, input: firing.input, now: host.now, scheduledAt: firing.due, caller: nil)
                 return (output, effects ?? TurnEffects())
             }
             turn.operations = advance + turn.operations

@@ -65,6 +65,14 @@ extension Shard {
             guard kind.actions.contains(name) else {
                 throw ActorError.actionNotFound(name, kind: address.kind, known: kind.actions)
             }
+            if request.request.stream == nil, kind.streamActions.contains(name) {
+                throw ActorError.streamRequired
+            }
+            try perform(request, log, creates: true)
+        case .http:
+            guard try kind(address).handlesRequests else {
+                throw ActorError(.routeNotFound, "kind \"\(address.kind)\" does not implement onRequest")
+            }
             try perform(request, log, creates: true)
         case .send(let queue, _, _), .request(let queue, _, _, _):
             let kind = try kind(address)

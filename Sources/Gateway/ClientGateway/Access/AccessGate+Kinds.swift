@@ -15,7 +15,8 @@ extension AccessGate {
     /// - Parameter operation: nil for operators' commands, which no kind decides about.
     /// - Returns: false if `reply` will not be called.
     func askKind(
-        of actor: ActorAddress, about operation: AccessRequest.Operation?, _ pass: AccessPass,
+        of actor: ActorAddress, about operation: AccessRequest.Operation?, http: AccessRequest.HTTP? = nil,
+        _ pass: AccessPass,
         reply: @autoclosure () -> @Sendable (KindVerdict) -> Void
     ) -> Bool {
         guard let authorizer = policy.authorizers[actor.kind.name], let operation,
@@ -28,7 +29,9 @@ extension AccessGate {
             reply(.refused(.limited))
             return true
         }
-        authorizer(caller, AccessRequest(key: actor.key, operation: operation)) {
+        var request = AccessRequest(key: actor.key, operation: operation)
+        request.http = http
+        authorizer(caller, request) {
             reply($0.map(KindVerdict.refused) ?? .allowed)
         }
         return true
@@ -59,6 +62,7 @@ extension AccessRequest.Operation {
         case .getOrCreate, .create: self = .create
         case .action(let name, _): self = .action(name)
         case .send(let queue, _, _), .request(let queue, _, _, _): self = .send(queue: queue)
+        case .http: self = .httpRequest
         case .awaitRun: self = .awaitRun
         case _ where operation.traits.scope == .read: self = .read
         default: return nil
@@ -66,4 +70,11 @@ extension AccessRequest.Operation {
     }
 
     init(event: String) { self = event == ClientWire.changes ? .read : .subscribe(event: event) }
+}
+
+extension AccessRequest.HTTP {
+    init?(_ operation: ActorRequest.Operation) {
+        guard case .http(let request) = operation else { return nil }
+        self.init(method: request.method, path: RawRequest.path(of: request.target) ?? [])
+    }
 }

@@ -38,6 +38,8 @@ final class Deployment {
     var release = 1
     /// The number of migrations that deploys have added to the program.
     var addedMigrations = 0
+    /// Replaces the program of the whole-product test.
+    var registry: (any Registry)?
     var formatVersion = FormatVersion.current
     /// Whether small database changes already span several records.
     var splitsDatabaseChanges = false
@@ -121,7 +123,8 @@ final class Deployment {
         configuration.clock = clock
         configuration.formatVersion = formatVersion
         try configuration.gateway.access.require(operatorToken: Self.operatorToken)
-        let program = Program(services: client, release: release, addedMigrations: addedMigrations)
+        let program: any Registry =
+            registry ?? Program(services: client, release: release, addedMigrations: addedMigrations)
         let logger =
             ProcessInfo.processInfo.environment["APUS_PRODUCT_LOG"] == nil
             ? Logger(label: "node") { _ in SwiftLogNoOpLogHandler() } : Logger(label: "node \(slot.port)")

@@ -26,6 +26,13 @@ struct Subject: DurableActor {
         let performAsync = AsyncAction<Call, NoOutput> { context, call in
             try await context.turn { try call.turn(&$0) }
         }
+        let performAndList = StreamAction<Call, Int> { context, call, stream in
+            try await context.turn { try call.turn(&$0) }
+            for value in try await context.state.lists[call.feature] ?? [] { try await stream.yield(value) }
+        }
+        let countAbove = QueryWithInput<Int, Int> { view, limit in
+            view.state.lists[StreamedReplies.name, default: []].count { $0 > limit }
+        }
     }
 
     struct Queues: Declarations {
@@ -50,6 +57,14 @@ struct Subject: DurableActor {
 
     func onWake(_ turn: inout Turn<Self>) throws {
         for feature in Features.all { try feature.wake(&turn) }
+    }
+
+    func onRequest(
+        _ context: ActionContext<Self>, _ request: ActorHTTPRequest
+    ) async throws -> ActorHTTPResponse {
+        let call = try request.decode(Call.self)
+        try await context.turn { try call.turn(&$0) }
+        return try .json(try await context.state.lists[call.feature])
     }
 
     func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws {

@@ -23,6 +23,7 @@ final class FakeHost: TurnHost {
     var now = Timestamp(rawValue: 1_800_000_000_000_000)
     var admission = RecordAdmission(version: .current)
     var isActive = true
+    var isOwner = true
     var isParked = false
     var hasRunEnded = false
     var isOutboxFull = false

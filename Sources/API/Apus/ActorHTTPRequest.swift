@@ -1,0 +1,93 @@
+import ClientProtocol
+import HTTPTypes
+
+/// An HTTP request to a path below an actor, as `DurableActor.onRequest` receives it.
+public struct ActorHTTPRequest: Sendable {
+    /// The method, path and headers. The path is relative to the actor's prefix, and includes the query.
+    public var head: HTTPRequest
+    /// The body, exactly as the client sent it.
+    public var body: [UInt8]
+
+    public init(head: HTTPRequest, body: [UInt8] = []) { (self.head, self.body) = (head, body) }
+
+    init(_ raw: RawRequest) throws(ActorError) {
+        guard let method = HTTPRequest.Method(raw.method) else { throw .badRequest("the method is invalid") }
+        var fields = HTTPFields()
+        for header in raw.headers {
+            if let name = HTTPField.Name(header.name) {
+                fields.append(HTTPField(name: name, value: header.value))
+            }
+        }
+        let authority = raw.headers.first { $0.name.lowercased() == "host" }?.value
+        head = HTTPRequest(
+            method: method, scheme: nil, authority: authority, path: raw.target, headerFields: fields)
+        body = raw.body
+    }
+
+    public var method: HTTPRequest.Method { head.method }
+    public var headers: HTTPFields { head.headerFields }
+
+    /// The decoded, non-empty segments of the path: `["files", "a b"]` for `/files/a%20b?x=1`.
+    public var path: [String] { RawRequest.path(of: head.path ?? "") ?? [] }
+
+    /// The decoded value of the first query parameter with this name. As in HTML forms, `+` is a space.
+    public func query(_ name: String) -> String? {
+        func decoded(_ text: Substring.UTF8View) -> String? {
+            String(decoding: text.map { $0 == UInt8(ascii: "+") ? 0x20 : $0 }, as: UTF8.self)[...]
+                .percentDecoded
+        }
+        let query = (head.path ?? "").utf8.drop { $0 != UInt8(ascii: "?") }.dropFirst()
+        for pair in query.split(separator: UInt8(ascii: "&")) {
+            let key = pair.prefix { $0 != UInt8(ascii: "=") }
+            if decoded(key) == name { return decoded(pair.dropFirst(key.count + 1)) }
+        }
+        return nil
+    }
+
+    /// Decodes the body as JSON, like the input of an action.
+    /// - Throws: `actor.validation_error`, which the client receives with status 400.
+    public func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
+        let json = TypedText.utf8(body)
+        do throws(JSONError) {
+            _ = try JSONScanner.validate(json.span)
+            if let duplicate = DuplicateMembers.first(in: json.span) { throw duplicate }
+        } catch {
+            throw ActorError.validation("the body is \(TypedText.explain(error, in: json))", field: "body")
+        }
+        return try PayloadCoding.decodeInput(type, from: json)
+    }
+}
+
+/// Marks a kind without `onRequest`.
+public struct NoRequestHandler: Sendable {}
+
+extension DurableActor where OnRequestOutput == NoRequestHandler {
+    public func onRequest(_ context: ActionContext<Self>, _ request: ActorHTTPRequest) -> NoRequestHandler {
+        NoRequestHandler()
+    }
+}
+
+extension KindDefinition {
+    var handlesRequests: Bool { Definition.OnRequestOutput.self == ActorHTTPResponse.self }
+
+    /// A diagnostic if the kind has an `onRequest` that does not satisfy the requirement.
+    var onRequestSlips: [String] {
+        let hasOtherResult = Definition.OnRequestOutput.self != NoRequestHandler.self
+        guard !handlesRequests, hasOtherResult || UncalledMethods.exists("onRequest", in: Definition.self)
+        else { return [] }
+        return [
+            """
+            \(name): `onRequest` has the wrong signature and would never be called; write `func onRequest(_ \
+            context: ActionContext<Self>, _ request: ActorHTTPRequest) async throws -> ActorHTTPResponse`
+            """
+        ]
+    }
+}
+
+extension TypedInstance {
+    @concurrent package func respond(to request: RawRequest, _ driver: any ActionDriver) async throws {
+        let context = ActionContext(instance: self, driver: driver)
+        let output = try await definition.onRequest(context, try ActorHTTPRequest(request))
+        try await (output as? ActorHTTPResponse ?? ActorHTTPResponse(status: .notFound)).send(to: driver)
+    }
+}

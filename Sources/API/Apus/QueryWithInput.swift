@@ -1,0 +1,36 @@
+import ClientProtocol
+
+/// A named, read-only entry point that takes an input. Inside an actor, write `QueryWithInput`.
+///
+/// ```swift
+/// let price = QueryWithInput<String, Int?> { view, product in view.state.prices[product] }
+/// ```
+public struct ActorQueryWithInput<
+    Definition: DurableActor, Input: Codable & Sendable, Output: Codable & Sendable
+>: Sendable, Declared {
+    package let identity = Identity()
+    package let explicitName: String?
+    let body: @Sendable (ActorView<Definition>, Input) throws -> Output
+
+    public init(
+        name: String? = nil, _ body: @escaping @Sendable (ActorView<Definition>, Input) throws -> Output
+    ) {
+        explicitName = name
+        self.body = body
+    }
+}
+
+extension ActorQueryWithInput: ErasedAction {
+    var isQuery: Bool { true }
+
+    var validator: KindDefinition<Definition>.Validator {
+        { bytes throws(ActorError) in _ = try PayloadCoding.decodeInput(Input.self, from: bytes) }
+    }
+
+    var performer: KindDefinition<Definition>.Performer {
+        { instance, bytes, now, _, caller in
+            let input = try PayloadCoding.decodeInput(Input.self, from: bytes)
+            return (try PayloadCoding.encode(try body(instance.view(now: now, caller: caller), input)), nil)
+        }
+    }
+}

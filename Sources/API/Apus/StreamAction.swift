@@ -1,0 +1,80 @@
+import ClientProtocol
+import WorkflowCore
+
+/// A named entry point that returns many values. Inside an actor, write `StreamAction`.
+///
+/// ```swift
+/// let countdown = StreamAction<Int, Int> { context, start, stream in
+///     for number in (0...start).reversed() { try await stream.yield(number) }
+/// }
+/// ```
+public struct ActorStreamAction<
+    Definition: DurableActor, Input: Codable & Sendable, Value: Codable & Sendable
+>: Sendable, Declared {
+    package let identity = Identity()
+    package let explicitName: String?
+    let body: @Sendable (ActionContext<Definition>, Input, ValueWriter<Value>) async throws -> Void
+
+    public init(
+        name: String? = nil,
+        _ body:
+            @escaping @Sendable (ActionContext<Definition>, Input, ValueWriter<Value>) async throws -> Void
+    ) {
+        explicitName = name
+        self.body = body
+    }
+}
+
+extension ActorStreamAction where Input == NoInput {
+    public init(
+        name: String? = nil,
+        _ body: @escaping @Sendable (ActionContext<Definition>, ValueWriter<Value>) async throws -> Void
+    ) {
+        explicitName = name
+        self.body = { context, _, stream in try await body(context, stream) }
+    }
+}
+
+/// Sends the values of a stream action to its caller.
+public struct ValueWriter<Value: Codable & Sendable>: Sendable {
+    let driver: any ActionDriver
+
+    /// The position of the last value that the caller has, or `nil` if the stream starts at its beginning.
+    ///
+    /// The caller provides this text, so validate it like any other input.
+    public var position: String? { driver.streamPosition }
+
+    /// Sends a value of up to 256 KiB of JSON. Suspends while the caller is not reading.
+    ///
+    /// - Parameters:
+    ///   - value: The value.
+    ///   - position: Up to 256 printable ASCII characters that identify the value. After a failover or a lost
+    ///     connection, the action starts again with the last position that the caller received.
+    /// - Throws: `CancellationError` if the caller has left.
+    public func yield(_ value: Value, position: String? = nil) async throws {
+        if let position, !ReplyPart.isValid(position: position) { throw ActorError.invalidPosition }
+        let json = try PayloadCoding.encode(value)
+        guard json.count <= RecordedValue.bytesMax else {
+            throw ActorError.tooLarge("a value of the stream", limit: RecordedValue.bytesMax)
+        }
+        try await driver.yield(.value(Payload(json), position: position))
+    }
+}
+
+extension ActorStreamAction: ErasedAsyncAction {
+    var isStream: Bool { true }
+
+    var validator: KindDefinition<Definition>.Validator {
+        { bytes throws(ActorError) in _ = try PayloadCoding.decodeInput(Input.self, from: bytes) }
+    }
+
+    var performer: KindDefinition<Definition>.AsyncPerformer {
+        { instance, bytes, driver in
+            let input = try PayloadCoding.decodeInput(Input.self, from: bytes)
+            try await driver.yield(.opened)
+            try await body(
+                ActionContext(instance: instance, driver: driver), input, ValueWriter(driver: driver))
+            return Payload.null.bytes
+        }
+    }
+}

@@ -1,0 +1,68 @@
+import Apus
+import Foundation
+import NIOHTTP1
+import OperatorCommands
+
+/// Stream actions, `onRequest` and queries with input. Their turns take effect once, even when a crash makes
+/// the client repeat the request, and they see their caller.
+struct StreamedReplies: Feature {
+    enum Operation: Codable {
+        case appendOverHTTP(Int)
+        case appendInStream(Int)
+        case count(above: Int)
+    }
+
+    private var expected: [Int] = []
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let id = dice.id()
+        return dice.pick([.appendOverHTTP(id), .appendInStream(id), .count(above: id / 2)])
+    }
+
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        guard actor.acceptsActions else { return }
+        let call = try Call(Self.self, operation).json
+        switch operation {
+        case .appendOverHTTP(let id):
+            let response = try await actor.world.send(.POST, "/v2\(actor.path)/request/perform", call)
+            expected.append(id)
+            let found = response.body.array?.compactMap(\.integer)
+            try verify(found == expected, "onRequest reads its own turn", "\(response), expected \(expected)")
+        case .appendInStream(let id):
+            let wire = WireExchange(port: actor.deployment.ports[id % actor.deployment.ports.count])
+            let key = "Idempotency-Key: \(UUID())"
+            expected.append(id)
+            let events = ":\n\n" + expected.map { "data: \($0)\n\n" }.joined() + "event: end\ndata: null\n\n"
+            for _ in 0..<2 {
+                let text = try await wire.send(
+                    "POST subject/\(actor.key)/actions/performAndList", call, headers: [key]
+                ).text
+                try verify(
+                    text == events, "a repeated stream has the same values", "\(text), expected \(expected)")
+            }
+        case .count(let limit):
+            let response = try await actor.post("actions/countAbove", "\(limit)")
+            let count = expected.count { $0 > limit }
+            try verify(response.body["output"]?.integer == count, "a query receives its input", "\(response)")
+        }
+    }
+
+    func check(_ actor: TestActor) async throws {
+        try verify(
+            actor.list(Self.name) == expected, "the turn of a streamed reply takes effect once",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        switch operation {
+        case .appendOverHTTP(let id), .appendInStream(let id):
+            guard turn.caller?.name == "operator" else {
+                throw ActorError("anonymous", "the caller is missing")
+            }
+            turn.append(id, to: name)
+        case .count: break
+        }
+    }
+}

@@ -1,0 +1,98 @@
+import Apus
+import ByteCoding
+import ClientProtocol
+import ReplyChannels
+import Synchronization
+import Testing
+import TimeAndChance
+import WorkflowCore
+
+@testable import ActorHost
+
+extension FakeHost: StreamingHost {
+    func confirmOwnership(_ reply: @escaping @Sendable (Bool) -> Void) { reply(isOwner) }
+
+    func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
+        // The test uses only one thread.
+        nonisolated(unsafe) let (host, body) = (self, body)
+        return { value in host.inNextRound { body(value) } }
+    }
+}
+
+@Suite("Streamed replies without a shard")
+struct StreamingPartTests {
+    private final class Reader: Sendable {
+        let parts = Mutex<[ReplyPart]>([])
+        var count: Int { parts.withLock { $0.count } }
+    }
+
+    private let host: FakeHost
+    private let reader = Reader()
+
+    init() throws { host = try FakeHost(Workshops()) }
+
+    private func start(credit: Int = 100, key: String? = nil) -> (FakeRequest, ReplyChannel) {
+        let channel = ReplyChannel(StreamStart(credit: credit)) { [reader] part in
+            reader.parts.withLock { $0.append(part) }
+        }
+        let operation = ActorRequest.Operation.http(RawRequest(method: "GET", target: "/"))
+        var request = ActorRequest(target: host.address, operation: operation, identity: key.map { .key($0) })
+        request.stream = channel
+        let call = FakeRequest(request)
+        host.parts.streaming.start("onRequest", .null, call.open, host)
+        host.runRound()
+        host.commit()
+        return (call, channel)
+    }
+
+    @Test func partsWaitForCreditAndForTheCommit() throws {
+        let (call, channel) = start()
+        let action = try #require(host.tasks.last).action
+        var resumed: [Bool] = []
+        for _ in 0..<4 {
+            host.parts.streaming.yield(.bytes([1]), of: action, host) {
+                resumed.append((try? $0.get()) != nil)
+            }
+        }
+        #expect(resumed == [true, true] && reader.count == 0)
+        host.commit()
+        #expect(reader.count == 2)
+        channel.grant(31)
+        host.runRound()
+        host.commit()
+        #expect(reader.count == 3)
+        channel.close()
+        host.runRound()
+        host.commit()
+        #expect(resumed == [true, true, true, false] && host.tasks[0].events == ["cancel"])
+        #expect(call.outcome != nil && !host.parts.isBusy(at: host.now))
+    }
+
+    @Test func aDeposedOwnerRunsNoCode() {
+        host.isOwner = false
+        #expect(start().0.outcome == "node.moved")
+        #expect(host.tasks.isEmpty)
+    }
+
+    @Test func aRepetitionReplacesTheRunningAttempt() {
+        let (first, _) = start(key: "k")
+        let (second, _) = start(key: "k")
+        #expect(first.outcome == "stream.interrupted" && second.outcome == nil)
+        #expect(host.tasks.map(\.events) == [["cancel"], []])
+    }
+
+    @Test func theResultsOfTurnsExpireWithoutHibernation() throws {
+        _ = start(key: "k")
+        let action = try #require(host.tasks.last).action
+        let body = { (_: Timestamp) in (RecordedValue(bytes: [49], value: 1), TurnEffects()) }
+        host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
+        host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
+        _ = start()
+        #expect(host.stored.items(in: .actionTurn).count == 1)
+        host.now = host.now + .hours(25)
+        _ = start()
+        host.record([]) {}
+        host.commit()
+        #expect(host.stored.items(in: .actionTurn).isEmpty)
+    }
+}

@@ -1,0 +1,46 @@
+import AccessCore
+import ByteCoding
+import Testing
+
+@Suite("Request contexts") struct RequestContextTests {
+    private static let ids = "0af7651916cd43dd8448eb211c80319c-00f067aa0ba902b7"
+
+    @Test func aTraceparentIsReadAndWritten() throws {
+        let trace = try #require(TraceContext(traceparent: "00-\(Self.ids)-01", tracestate: "a=1,b=2"))
+        #expect(trace.traceparent == "00-\(Self.ids)-01" && trace.isSampled)
+        #expect(trace.parentID == "00f067aa0ba902b7" && trace.tracestate == "a=1,b=2")
+        #expect(TraceContext(traceparent: "cc-\(Self.ids)-00-future")?.traceparent == "00-\(Self.ids)-00")
+    }
+
+    @Test(arguments: [
+        "", "00-\(ids)-1", "00-\(ids)-01-more", "ff-\(ids)-01", "cc-\(ids)-01.more",
+        "00-\(ids.uppercased())-01",
+        "00-00000000000000000000000000000000-00f067aa0ba902b7-01",
+        "00-0af7651916cd43dd8448eb211c80319c-0000000000000000-01",
+    ])
+    func anInvalidTraceparentIsIgnored(text: String) { #expect(TraceContext(traceparent: text) == nil) }
+
+    @Test func aTracestateIsCutBetweenEntriesAndCannotBreakAHeader() {
+        func state(_ text: String) -> String? {
+            TraceContext(traceparent: "00-\(Self.ids)-01", tracestate: text)?.tracestate
+        }
+        #expect(state("a=1,b=" + String(repeating: "x", count: 600)) == "a=1")
+        #expect(state("a=1\r\nCookie: x") == nil)
+    }
+
+    @Test func goldenBytes() throws {
+        #expect(RequestContext(scopes: [.read, .call]).encoded() == [0, 3])
+        let parent = "00-00000000000000010000000000000002-0000000000000003-01"
+        let context = RequestContext(
+            name: "a", scopes: .call, connection: ConnectionID(rawValue: 9),
+            trace: TraceContext(traceparent: parent, tracestate: "s"))
+        let numbers: [UInt8] = [9, 1, 2, 3].flatMap { (low: UInt8) -> [UInt8] in [low, 0, 0, 0, 0, 0, 0, 0] }
+        let bytes: [UInt8] = [[7, 2, 1, 97], numbers, [1, 1, 115]].flatMap { $0 }
+        #expect(context.encoded() == bytes)
+        #expect(try RequestContext.decode(bytes) == context)
+        for end in bytes.indices {
+            #expect(throws: WireError.self) { try RequestContext.decode(Array(bytes[..<end])) }
+        }
+        #expect(throws: WireError.self) { try RequestContext.decode([8, 2]) }
+    }
+}

@@ -1,0 +1,44 @@
+import ApusIdentifiers
+import ClientProtocol
+import Testing
+
+@testable import ClientRouting
+
+@Suite("Streams of a client") struct RoutingStreamTests {
+    private func begin(_ trial: inout RoutingTrial) throws -> UInt64 {
+        let actor = try RoutingTrial.actor(in: 0)
+        return trial.act { core, now, effects in
+            core.beginStream(
+                actor, .call(action: "tail", input: .null), credit: 4, after: nil,
+                deadline: now + .seconds(1),
+                now: now, &effects, receive: { _, _ in }, reply: { _ in })
+        }
+    }
+
+    @Test func aStreamResumesAtAnotherNodeWithItsPositionAndItsUnusedCredit() throws {
+        var (trial, first, second) = try RoutingTrial.connectedToBoth()
+        let id = try begin(&trial)
+        trial.receive(.opened(id: id), from: first)
+        trial.wait(.milliseconds(1_200))
+        trial.receive(.value(id: id, Payload("1"), at: "a"), from: first)
+        #expect(trial.core.ledger.acknowledged == 1)
+        trial.receive(.error(id: id, .stopping), from: first)
+        #expect(trial.hear(second).contains(.request(id, sequence: nil, epoch: nil)))
+        let frame = trial.core.ledger.pending[id]?.frame
+        #expect(frame?.after == "a" && frame?.credit == 3)
+        // Frames of the abandoned attempt are ignored.
+        trial.receive(.value(id: id, Payload("2"), at: "b"), from: first)
+        trial.receive(.reply(id: id, .output(.null)), from: first)
+        #expect(trial.delivered == ["1"] && trial.answers.isEmpty)
+    }
+
+    @Test func aStreamWithoutPositionsIsSentAgainOnlyBeforeItsFirstValue() throws {
+        var (trial, first, second) = try RoutingTrial.connectedToBoth()
+        let (untouched, started) = (try begin(&trial), try begin(&trial))
+        for id in [untouched, started] { trial.receive(.opened(id: id), from: first) }
+        trial.receive(.value(id: started, Payload("1")), from: first)
+        trial.lose(first)
+        #expect(trial.hear(second).contains(.request(untouched, sequence: 1, epoch: nil)))
+        #expect(trial.answers == [.failure(.actor(.streamInterrupted))])
+    }
+}
