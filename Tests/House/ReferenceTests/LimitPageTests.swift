@@ -138,6 +138,7 @@ struct LimitPageTests {
             Limit("Requests in progress per WebSocket", gateway.session.inFlightMax),
             Limit("Requests waiting for a reply or a run per WebSocket", gateway.session.waitingMax),
             Limit("Subscriptions per WebSocket", gateway.session.subscriptionsMax),
+            Limit("Open streams per WebSocket", gateway.session.streamsMax),
             Limit("Unread data buffered per WebSocket", bytes: gateway.session.pendingBytesMax),
             Limit("Client connections per node, if the open file limit allows", gateway.connectionsMax),
         ]
