@@ -269,8 +269,8 @@ let package = Package(
         program(
             "ApusTesting", in: "API",
             [
-                "ActorHost", "Apus", "ApusClient", "ClientGateway", "ClientProtocol", "MailboxCore",
-                "PartitionStore", "StoreInMemory", logging,
+                "ActorHost", "Apus", "ApusClient", "ApusModels", "ClientGateway", "ClientProtocol",
+                "MailboxCore", "PartitionStore", "StoreInMemory", logging,
             ]),
 
         // Tools: the programs that operators run
