@@ -8,8 +8,9 @@ import TimeAndChance
 @testable import ActorHost
 
 extension Deployment {
-    /// The real time after which the test reports a hang.
-    static let timeout = Duration.seconds(180)
+    /// The real time after which the test reports a hang. On a loaded machine, a debug build needs several
+    /// minutes for the operations at the limits.
+    static let timeout = Duration.seconds(600)
 
     /// The virtual time, in microseconds since 1970.
     var now: UInt64 { clock.reading().wall.rawValue }
