@@ -9,8 +9,8 @@ import ClientProtocol
 /// }
 /// ```
 ///
-/// `POST` and `PATCH` requests carry the step's key in the `Idempotency-Key` header. Connections are reused.
-/// Redirects and proxies are not supported.
+/// `POST` and `PATCH` requests carry the step's key in the `Idempotency-Key` header. The client is built
+/// on async-http-client, and supports HTTP/2, compression, redirects and proxies.
 public enum HTTP {
     /// Sends a `GET` request.
     ///
@@ -73,13 +73,25 @@ public enum HTTP {
     /// Sends any request, and returns the response regardless of its status.
     /// - Throws: ``HTTPCallError`` if there is no response, and `CancellationError` if the task is cancelled.
     public static func send(_ call: HTTPCall) async throws -> HTTPAnswer {
-        try await HTTPServers.shared.perform(call)
+        try await HTTPTransport.shared.perform(call)
+    }
+
+    /// Sends any request, and returns as soon as the headers of a successful response have arrived.
+    ///
+    /// The call's `timeout` includes reading the body. For a long stream, use `idleTimeout` instead.
+    /// - Throws: ``HTTPStatusError`` or ``HTTPCallError``.
+    public static func stream(_ call: HTTPCall) async throws -> HTTPStream {
+        let response = try await HTTPTransport.shared.open(call)
+        guard 200..<300 ~= response.status else { throw HTTPStatusError(call, try await response.collect()) }
+        return response
     }
 
     /// The default request timeout.
     public static let defaultTimeout = Duration.seconds(300)
 
     private static func successful(_ call: HTTPCall) async throws -> HTTPAnswer {
+        var call = call
+        call.followsRedirects = true
         let answer = try await send(call)
         guard 200..<300 ~= answer.status else { throw HTTPStatusError(call, answer) }
         return answer

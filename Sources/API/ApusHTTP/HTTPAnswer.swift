@@ -1,5 +1,11 @@
 import Apus
 
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
 /// An HTTP response.
 public struct HTTPAnswer: Sendable {
     public var status: Int
@@ -20,10 +26,20 @@ public struct HTTPAnswer: Sendable {
 
     public var text: String { String(decoding: body, as: UTF8.self) }
 
-    /// Decodes the body as JSON.
+    /// The delay that the `Retry-After` header requests, in seconds or as a date, limited to one hour.
+    public var retryAfter: Duration? {
+        guard let value = header("Retry-After") else { return nil }
+        // The server's own clock is the reference, so that clock skew does not change the delay.
+        let now = header("Date").flatMap(HTTPDate.parse(header:)) ?? Date()
+        let untilDate = HTTPDate.parse(header: value).map { max(0, $0.timeIntervalSince(now)) }
+        guard let seconds = Double(value) ?? untilDate, seconds >= 0 else { return nil }
+        return .seconds(min(seconds, 3_600))
+    }
+
+    /// Decodes the body as JSON. A `Date` can be RFC 3339 text, or a Unix time in seconds or milliseconds.
     /// - Throws: `Unretryable` if decoding fails, because a retry would receive the same response.
     public func json<Value: Decodable>(_ type: Value.Type = Value.self) throws -> Value {
-        do { return try PayloadCoding.decode(type, from: body) } catch {
+        do { return try PayloadCoding.decode(type, from: body, using: HTTPDate.jsonDecoder) } catch {
             throw Unretryable("cannot decode the response as \(type): \(error)")
         }
     }

@@ -1,4 +1,5 @@
 import Apus
+import ClientProtocol
 
 /// One request to a service.
 public struct HTTPCall: Sendable {
@@ -10,8 +11,18 @@ public struct HTTPCall: Sendable {
     public var body: [UInt8]
     /// The timeout of the whole request, or `nil` for no limit.
     public var timeout: Duration?
-    /// The maximum size of the response.
+    /// The longest time that the server may send nothing, or `nil` for no limit.
+    public var idleTimeout: Duration?
+    /// The maximum size of the decompressed response, or of one server-sent event.
     public var answerBytesMax = 64 << 20
+    /// Whether to follow redirects. ``HTTP/get(_:headers:timeout:)`` and its siblings always do.
+    public var followsRedirects = false
+    /// Whether a `POST` or `PATCH` request in a step carries the step's idempotency key.
+    public var sendsIdempotencyKey = true
+    /// Whether the request may be resent if a reused connection closes before any response.
+    ///
+    /// A `POST` or `PATCH` request without an idempotency key is never resent.
+    public var allowsResending = true
 
     public init(
         _ method: String, _ url: String, headers: [String: String] = [:], body: [UInt8] = [],
@@ -24,13 +35,14 @@ public struct HTTPCall: Sendable {
         self.timeout = timeout
     }
 
+    /// Creates a request with a JSON body, in which dates are RFC 3339 text.
     /// - Throws: `Unretryable` for a value that JSON cannot hold.
     public init(
         _ method: String, _ url: String, json: some Encodable, headers: [String: String] = [:],
         timeout: Duration? = HTTP.defaultTimeout
     ) throws {
-        do { body = try PayloadCoding.encode(json) } catch {
-            throw Unretryable("cannot encode the body of \(method) \(url): \(error)")
+        do { body = WrittenDate.asText(try PayloadCoding.encode(json)) } catch {
+            throw Unretryable("cannot encode the body of \(method) \(Self.shown(url)): \(error)")
         }
         self.method = method
         self.url = url
@@ -43,10 +55,19 @@ public struct HTTPCall: Sendable {
         headers.first { $0.key.lowercased() == name.lowercased() }?.value
     }
 
-    /// Under which the service recognises a repetition: that of the step around it, for a method that is not
-    /// repeatable by itself.
+    /// The URL without its query, which can contain secrets.
+    var shownURL: String { Self.shown(url) }
+
+    private static func shown(_ url: String) -> String { String(url.prefix { $0 != "?" && $0 != "#" }) }
+
+    private var hasIdempotentMethod: Bool { method != "POST" && method != "PATCH" }
+
+    /// The key by which the service recognizes a repeated request.
     var idempotencyKey: String? {
         if let own = self[header: "Idempotency-Key"] { return own }
-        return ["POST", "PATCH"].contains(method) ? StepAttempt.current?.idempotencyKey : nil
+        return sendsIdempotencyKey && !hasIdempotentMethod ? StepAttempt.current?.idempotencyKey : nil
     }
+
+    /// Whether sending the request twice has the same effect as sending it once.
+    var isRepeatable: Bool { allowsResending && (hasIdempotentMethod || idempotencyKey != nil) }
 }

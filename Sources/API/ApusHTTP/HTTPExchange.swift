@@ -1,78 +1,175 @@
-import Apus
+import AsyncHTTPClient
 import NIOCore
 import NIOHTTP1
+import Synchronization
 
-/// One call and its answer. It ends once, by whatever comes first: the answer, an error, its time, or the
-/// caller's cancellation.
+/// One request and its response. Passes the response from the event loop to a task, with backpressure.
 ///
-/// Sound to share: constants aside, everything is touched on the loop of its server's connections.
-final class HTTPExchange: @unchecked Sendable {
-    let call: HTTPCall
-    let head: HTTPRequestHead
-    private let connections: ServerConnections
-    private var continuation: CheckedContinuation<HTTPAnswer, any Error>?
-    private var result: Result<HTTPAnswer, any Error>?
-    private var limit: Scheduled<Void>?
-    weak var connection: HTTPConnection?
-    /// Whether it may be sent again if a connection that was used before ends without a word: the server has
-    /// closed it in the same moment.
-    let isRepeatable: Bool
+/// The delegate API is used instead of the async one because it reports whether the request was sent, and
+/// because its task can be cancelled from a timer while the body is being read.
+final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
+    typealias Response = Void
 
-    init(_ call: HTTPCall, _ address: ServiceAddress, by connections: ServerConnections) {
-        self.call = call
-        self.connections = connections
-        let key = call.idempotencyKey
-        isRepeatable = key != nil || !["POST", "PATCH"].contains(call.method)
-        var head = HTTPRequestHead(
-            version: .http1_1, method: HTTPMethod(rawValue: call.method), uri: address.target)
-        head.headers.add(name: "Host", value: address.server.authority)
-        head.headers.add(name: "User-Agent", value: "apus")
-        if !call.body.isEmpty || !["GET", "HEAD", "DELETE"].contains(call.method) {
-            head.headers.add(name: "Content-Length", value: String(call.body.count))
-        }
-        for (name, value) in call.headers.sorted(by: { $0.key < $1.key }) {
-            head.headers.replaceOrAdd(name: name, value: value)
-        }
-        if let key { head.headers.replaceOrAdd(name: "Idempotency-Key", value: key) }
-        self.head = head
+    /// Reading from the connection pauses while this much is buffered.
+    private static let bufferBytesMax = 256 << 10
+
+    private struct State {
+        var task: HTTPClient.Task<Void>?
+        var isSent = false
+        var head: HTTPResponseHead?
+        var buffer: [UInt8] = []
+        /// Set once, by the end of the response, a failure, a timeout or cancellation.
+        var outcome: Result<Void, any Error>?
+        var wasClosedByServer = false
+        var readers: [CheckedContinuation<Void, Never>] = []
+        /// Completed when the reader has emptied a full buffer.
+        var pause: EventLoopPromise<Void>?
+        var lastActivity = NIODeadline.now()
+        var deadline: NIODeadline?
+        var idleTimeout: TimeAmount?
+        var timer: Scheduled<Void>?
     }
 
-    // MARK: On any thread
+    private let permit: ServerGate.Permit
+    private let state = Mutex(State())
 
-    func begin(_ continuation: CheckedContinuation<HTTPAnswer, any Error>) {
-        connections.loop.execute { [self] in
-            // It may have been cancelled before it began.
-            if let result { return continuation.resume(with: result) }
-            self.continuation = continuation
-            limit = call.timeout.map { time in
-                connections.loop.scheduleTask(in: TimeAmount(time)) { self.giveUp(HTTPCallError.timedOut) }
+    init(permit: ServerGate.Permit) { self.permit = permit }
+
+    func start(
+        _ request: HTTPClient.Request, on client: HTTPClient, deadline: NIODeadline?, idleTimeout: Duration?
+    ) {
+        guard !Task.isCancelled else { return finish(.failure(CancellationError())) }
+        let task = client.execute(request: request, delegate: self)
+        state.withLock { state in
+            (state.task, state.deadline) = (task, deadline)
+            state.idleTimeout = idleTimeout.map { TimeAmount($0) }
+        }
+        task.futureResult.whenComplete { [self] result in
+            let translated = state.withLock { state in
+                result.mapError { error in
+                    state.wasClosedByServer = state.outcome == nil && TransportFailure(error).isClosed
+                    return TransportFailure(error).publicError(wasSent: state.isSent)
+                }
             }
-            connections.perform(self)
+            finish(translated)
+        }
+        checkTimeouts()
+    }
+
+    // MARK: Reading
+
+    var wasClosedByServer: Bool { state.withLock { $0.wasClosedByServer } }
+
+    func head() async throws -> HTTPResponseHead {
+        await wait { $0.head != nil }
+        return try state.withLock { state in
+            if let head = state.head { return head }
+            try state.outcome?.get()
+            throw HTTPCallError.brokenOff("closed by the peer")
         }
     }
 
-    func cancel() { connections.loop.execute { self.giveUp(CancellationError()) } }
-
-    // MARK: On the loop
-
-    /// Whether somebody still waits for the answer.
-    var isOpen: Bool { result == nil }
-
-    func end(_ result: Result<HTTPAnswer, any Error>) {
-        guard self.result == nil else { return }
-        self.result = result
-        limit?.cancel()
-        continuation?.resume(with: result)
-        continuation = nil
+    /// Returns the buffered part of the body, or `nil` at its end. A failure follows all received bytes.
+    func read() async throws -> [UInt8]? {
+        await wait { !$0.buffer.isEmpty }
+        try Task.checkCancellation()
+        let (bytes, pause, outcome) = state.withLock { state in
+            defer { state.buffer = [] }
+            if state.pause != nil { state.lastActivity = .now() }
+            return (state.buffer, state.pause.take(), state.outcome)
+        }
+        pause?.succeed()
+        guard bytes.isEmpty else { return bytes }
+        try outcome?.get()
+        return nil
     }
 
-    private func giveUp(_ error: any Error) {
-        guard isOpen else { return }
-        let connection = connection
-        end(.failure(error))
-        // What is half sent or half answered is of no use to others.
-        if let connection { connection.close() } else { connections.forget(self) }
+    /// Waits until the condition holds or the exchange has ended.
+    private func wait(until condition: (State) -> Bool) async {
+        await withTaskCancellationHandler {
+            while state.withLock({ $0.outcome == nil && !condition($0) }) {
+                await withCheckedContinuation { reader in
+                    let isReady = state.withLock { state in
+                        let isReady = state.outcome != nil || condition(state)
+                        if !isReady { state.readers.append(reader) }
+                        return isReady
+                    }
+                    if isReady { reader.resume() }
+                }
+            }
+        } onCancel: {
+            cancel()
+        }
     }
 
-    func repeatElsewhere() { connections.perform(self) }
+    // MARK: Ending
+
+    func cancel() { finish(.failure(CancellationError())) }
+
+    /// Gives the response a second to end, so that its connection can be reused.
+    func cancelSoon() {
+        state.withLock { $0.deadline = .now() + .seconds(1) }
+        checkTimeouts()
+    }
+
+    private func finish(_ outcome: Result<Void, any Error>) {
+        let before: State? = state.withLock { state in
+            defer { (state.task, state.timer, state.pause, state.readers) = (nil, nil, nil, []) }
+            guard state.outcome == nil else { return nil }
+            state.outcome = outcome
+            return state
+        }
+        guard let before else { return }
+        let succeeded = (try? outcome.get()) != nil
+        if !succeeded { before.task?.cancel() }
+        before.timer?.cancel()
+        before.pause?.succeed()
+        permit.release(succeeded: succeeded)
+        for reader in before.readers { reader.resume() }
+    }
+
+    /// Ends the exchange if a timeout has passed, and otherwise schedules the next check.
+    private func checkTimeouts() {
+        let hasExpired = state.withLock { state in
+            // While the reader is behind, the silence is not the server's fault.
+            let idleSince = state.pause == nil ? state.lastActivity : .now()
+            let limits = [state.deadline, state.idleTimeout.map { idleSince + $0 }].compactMap { $0 }
+            guard state.outcome == nil, let next = limits.min() else { return false }
+            guard next > .now() else { return true }
+            state.timer?.cancel()
+            state.timer = state.task?.eventLoop.scheduleTask(deadline: next) { self.checkTimeouts() }
+            return false
+        }
+        if hasExpired { finish(.failure(HTTPCallError.timedOut)) }
+    }
+
+    // MARK: HTTPClientResponseDelegate
+
+    func didSendRequestHead(task: HTTPClient.Task<Void>, _ head: HTTPRequestHead) {
+        state.withLock { $0.isSent = true }
+    }
+
+    func didReceiveHead(task: HTTPClient.Task<Void>, _ head: HTTPResponseHead) -> EventLoopFuture<Void> {
+        receive(on: task.eventLoop) { $0.head = head }
+    }
+
+    func didReceiveBodyPart(task: HTTPClient.Task<Void>, _ buffer: ByteBuffer) -> EventLoopFuture<Void> {
+        receive(on: task.eventLoop) { $0.buffer.append(contentsOf: buffer.readableBytesView) }
+    }
+
+    func didFinishRequest(task: HTTPClient.Task<Void>) {}
+
+    private func receive(on loop: any EventLoop, _ store: (inout State) -> Void) -> EventLoopFuture<Void> {
+        var readers: [CheckedContinuation<Void, Never>] = []
+        let pause: EventLoopPromise<Void>? = state.withLock { state in
+            guard state.outcome == nil else { return nil }
+            store(&state)
+            state.lastActivity = .now()
+            swap(&readers, &state.readers)
+            if state.buffer.count >= Self.bufferBytesMax { state.pause = loop.makePromise() }
+            return state.pause
+        }
+        for reader in readers { reader.resume() }
+        return pause?.futureResult ?? loop.makeSucceededVoidFuture()
+    }
 }

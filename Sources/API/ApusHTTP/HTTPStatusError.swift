@@ -16,7 +16,7 @@ public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
     init(_ call: HTTPCall, _ answer: HTTPAnswer) {
         status = answer.status
         method = call.method
-        url = String(call.url.prefix { $0 != "?" && $0 != "#" })
+        url = call.shownURL
         self.answer = answer
         attempt = StepAttempt.current?.number ?? 1
     }
@@ -30,17 +30,12 @@ public struct HTTPStatusError: Error, Sendable, CustomStringConvertible {
 extension HTTPStatusError: RetryAdvising {
     public var retryAdvice: RetryAdvice {
         switch status {
-        case 408, 425, 429, 500...:
-            guard let seconds = answer.header("Retry-After").flatMap(Int.init), seconds >= 0 else {
-                return .byPolicy
-            }
-            return .after(.seconds(min(seconds, Self.retryAfterSecondsMax)))
+        case 408, 425, 429, 500...: return answer.retryAfter.map { .after($0) } ?? .byPolicy
         // An earlier attempt with the same key may be under way still. A refusal for good stays one.
         case 409: return 2...Self.conflictsMax ~= attempt ? .byPolicy : .never
         default: return .never
         }
     }
 
-    private static let retryAfterSecondsMax = 3_600
     private static let conflictsMax = 10
 }

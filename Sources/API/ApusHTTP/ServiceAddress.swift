@@ -1,6 +1,12 @@
 import Apus
 
-/// Where a URL leads: to which server, and what is asked of it.
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// A validated URL, split into its server and its request target.
 struct ServiceAddress: Hashable, Sendable {
     /// Connections to it are shared.
     struct Server: Hashable, Sendable {
@@ -47,6 +53,18 @@ struct ServiceAddress: Hashable, Sendable {
         self.target = target.hasPrefix("/") ? target : "/" + target
     }
 
+    /// The normalized URL.
+    var url: String { "\(server.isSecure ? "https" : "http")://\(server.authority)\(target)" }
+
+    /// Resolves the value of a `Location` header, or returns `nil` if it is not an HTTP URL.
+    func resolve(_ location: String) -> ServiceAddress? {
+        if let absolute = try? ServiceAddress(location) { return absolute }
+        let reference = Self.encoded(location.prefix { $0 != "#" })
+        return URL(string: reference, relativeTo: URL(string: url)).flatMap {
+            try? ServiceAddress($0.absoluteString)
+        }
+    }
+
     private static func split(_ authority: Substring) -> (host: String, port: Int?)? {
         var host = authority
         var port: Substring?
@@ -76,13 +94,16 @@ struct ServiceAddress: Hashable, Sendable {
         return (host.lowercased(), number)
     }
 
-    /// What must not stand in the first line of a request is written as %XX, so that no text ends that line.
+    /// Percent-encodes each byte that RFC 3986 does not allow in a path or query, and keeps existing escapes.
     private static func encoded(_ text: Substring) -> String {
-        guard text.utf8.contains(where: { !(0x21...0x7E).contains($0) }) else { return String(text) }
         let digits = Array("0123456789ABCDEF".utf8)
+        let source = Array(text.utf8)
         var bytes: [UInt8] = []
-        for byte in text.utf8 {
-            if (0x21...0x7E).contains(byte) {
+        for (index, byte) in source.enumerated() {
+            let isEscape =
+                byte == UInt8(ascii: "%") && index + 2 < source.count
+                && source[(index + 1)...(index + 2)].allSatisfy { Character(Unicode.Scalar($0)).isHexDigit }
+            if isEscape || 0x21...0x7E ~= byte && !reserved.contains(byte) {
                 bytes.append(byte)
             } else {
                 bytes += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
@@ -90,4 +111,6 @@ struct ServiceAddress: Hashable, Sendable {
         }
         return String(decoding: bytes, as: UTF8.self)
     }
+
+    private static let reserved = Array(#""%<>[\]^`{|}"#.utf8)
 }

@@ -19,7 +19,7 @@ struct SecureListenerTests {
     }
 
     private func isServed(_ port: Int, trusting identity: Identity) async throws -> Bool {
-        let servers = HTTPServers(trust: TLSTrust(authorities: identity.file))
+        let servers = HTTPTransport(environment: ["SSL_CERT_FILE": identity.file])
         do {
             let url = "https://127.0.0.1:\(port)/actors/counter/a/actions/echo"
             let body = Array("\"\(String(repeating: "x", count: 300_000))\"".utf8)
@@ -55,7 +55,8 @@ struct SecureListenerTests {
         #expect(try await !isServed(port, trusting: second))
         // Somebody who speaks no TLS gets nothing, and harms nobody.
         await #expect(throws: HTTPCallError.self) {
-            _ = try await HTTPServers().perform(HTTPCall("GET", "http://127.0.0.1:\(port)/healthz"))
+            _ = try await HTTPTransport(environment: [:]).perform(
+                HTTPCall("GET", "http://127.0.0.1:\(port)/healthz"))
         }
 
         try put(second)

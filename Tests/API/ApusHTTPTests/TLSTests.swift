@@ -94,23 +94,24 @@ struct TLSTests {
             .bind(host: "127.0.0.1", port: 0).get()
         let port = try #require(server.localAddress?.port)
         let url = "https://127.0.0.1:\(port)/"
-        let servers = HTTPServers(trust: TLSTrust(authorities: identity.file))
+        let servers = HTTPTransport(environment: ["SSL_CERT_FILE": identity.file])
         for size in [0, 1, 16_384, 3_000_001] {
             let body = (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31) }
             let answer = try await servers.perform(HTTPCall("POST", url, body: body))
             #expect(answer.status == 200 && answer.body == body, "\(size) bytes")
         }
-        func failure(_ servers: HTTPServers, _ url: String) async throws -> String {
+        func failure(_ servers: HTTPTransport, _ url: String) async throws -> String {
             let error = await #expect(throws: HTTPCallError.self) {
                 _ = try await servers.perform(HTTPCall("POST", url))
             }
             guard case .unreachable(let reason)? = error else { return "\(String(describing: error))" }
             return reason
         }
-        #expect(try await failure(HTTPServers(), url).contains("certificate failed verification"))
+        let untrusting = HTTPTransport(environment: [:])
+        #expect(try await failure(untrusting, url).contains("certificate failed verification"))
         let other = "https://localhost:\(port)/"
         #expect(try await failure(servers, other).contains("certificate failed verification"))
-        let missing = HTTPServers(trust: TLSTrust(authorities: "/nowhere.pem"))
+        let missing = HTTPTransport(environment: ["SSL_CERT_FILE": "/nowhere.pem"])
         #expect(try await failure(missing, url).contains("certificate authority"))
         try await server.close()
     }

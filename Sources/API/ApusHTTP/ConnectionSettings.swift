@@ -1,0 +1,98 @@
+import Apus
+import AsyncHTTPClient
+import NIOCore
+import NIOHTTPCompression
+import NIOSSL
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// The proxies and trusted certificate authorities that the conventional environment variables select.
+struct ConnectionSettings: Sendable {
+    private let environment: [String: String]
+
+    init(environment: [String: String]) { self.environment = environment.filter { !$0.value.isEmpty } }
+
+    func configuration(proxy: HTTPClient.Configuration.Proxy?) -> HTTPClient.Configuration {
+        var configuration = HTTPClient.Configuration(tlsConfiguration: tls)
+        configuration.proxy = proxy
+        configuration.redirectConfiguration = .disallow
+        // `HTTPCall.answerBytesMax` limits the decompressed size.
+        configuration.decompression = .enabled(limit: .none)
+        configuration.timeout.connect = .seconds(10)
+        // Many servers close an idle connection after a minute, and some sooner.
+        configuration.connectionPool.idleTimeout = .seconds(20)
+        // Twice the admitted number, so that no request waits for a connection that is still closing.
+        configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 2 * Admission.poolSize
+        // The step retries, with its own policy.
+        configuration.connectionPool.retryConnectionEstablishment = false
+        return configuration
+    }
+
+    private var tls: TLSConfiguration {
+        var tls = TLSConfiguration.makeClientConfiguration()
+        tls.minimumTLSVersion = .tlsv12
+        // BoringSSL's default list lacks Ed25519 and P-521, which private authorities use.
+        tls.verifySignatureAlgorithms = [
+            .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384,
+            .rsaPssRsaeSha384, .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512,
+            .ed25519,
+        ]
+        if let file = environment["SSL_CERT_FILE"] { tls.trustRoots = .file(file) }
+        tls.additionalTrustRoots = (environment["SSL_CERT_DIR"] ?? "").split(separator: ":")
+            .map(String.init).filter { FileManager.default.fileExists(atPath: $0) }.map { .file($0) }
+        return tls
+    }
+
+    /// Returns the proxy for a server, or `nil` for a direct connection.
+    func proxy(for server: ServiceAddress.Server) throws(Unretryable) -> HTTPClient.Configuration.Proxy? {
+        let names = [server.isSecure ? "https_proxy" : "http_proxy", "all_proxy"]
+        guard let name = names.flatMap({ [$0, $0.uppercased()] }).first(where: { environment[$0] != nil }),
+            let value = environment[name], !bypassesProxy(server)
+        else { return nil }
+        // The value can contain a password, so the error omits it.
+        let invalid = Unretryable(
+            "\(name) is not a valid proxy; expected http://[USER:PASSWORD@]HOST:PORT or socks5://HOST:PORT")
+        guard let url = URLComponents(string: value.contains("://") ? value : "http://" + value),
+            let host = url.host?.filter({ $0 != "[" && $0 != "]" }), !host.isEmpty,
+            1...65_535 ~= url.port ?? 80
+        else { throw invalid }
+        switch (url.scheme?.lowercased(), url.user) {
+        case ("http", let user):
+            return .server(
+                host: host, port: url.port ?? 80,
+                authorization: user.map { .basic(username: $0, password: url.password ?? "") })
+        case ("socks5", nil), ("socks5h", nil): return .socksServer(host: host, port: url.port ?? 1080)
+        default: throw invalid
+        }
+    }
+
+    private func bypassesProxy(_ server: ServiceAddress.Server) -> Bool {
+        let list = "localhost,127.0.0.0/8,::1," + (environment["no_proxy"] ?? environment["NO_PROXY"] ?? "")
+        return list.lowercased().split { $0 == "," || $0.isWhitespace }.contains { entry in
+            if entry.contains("/") { return Self.network(entry, contains: server.host) }
+            let domain = entry.drop { $0 == "*" || $0 == "." }
+            return entry == "*"
+                || [server.host, "\(server.host):\(server.port)", "[\(server.host)]"].contains {
+                    $0 == domain || $0.hasSuffix("." + domain)
+                }
+        }
+    }
+
+    /// Whether the host is an IPv4 address in a network such as `10.0.0.0/8`.
+    private static func network(_ network: Substring, contains host: String) -> Bool {
+        func address(_ text: Substring) -> UInt32? {
+            let parts = text.split(separator: ".", omittingEmptySubsequences: false)
+            let bytes = parts.compactMap { UInt8($0) }
+            return parts.count == 4 && bytes.count == 4 ? bytes.reduce(0) { $0 << 8 | UInt32($1) } : nil
+        }
+        let parts = network.split(separator: "/")
+        guard parts.count == 2, let base = address(parts[0]), let bits = Int(parts[1]), 0...32 ~= bits,
+            let host = address(host[...])
+        else { return false }
+        return (base ^ host) >> (32 - bits) == 0
+    }
+}

@@ -1,0 +1,149 @@
+import Apus
+import AsyncHTTPClient
+import NIOCore
+import NIOHTTP1
+import NIOPosix
+import NIOSSL
+import Synchronization
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Sends calls through async-http-client, and applies the rules for admission, resending and redirects.
+final class HTTPTransport: Sendable {
+    static let shared = HTTPTransport(environment: ProcessInfo.processInfo.environment)
+
+    private struct ClientKey: Hashable {
+        var proxy: HTTPClient.Configuration.Proxy?
+        var pool: Int
+    }
+
+    private let settings: ConnectionSettings
+    private let clients = Mutex<[ClientKey: HTTPClient]>([:])
+    private let gates = Mutex<[ServiceAddress.Server: ServerGate]>([:])
+
+    init(environment: [String: String]) { settings = ConnectionSettings(environment: environment) }
+
+    deinit {
+        clients.withLock { clients in
+            for client in clients.values { client.shutdown().whenComplete { _ in _ = client } }
+        }
+    }
+
+    /// Sends a call and reads the whole response.
+    func perform(_ call: HTTPCall) async throws -> HTTPAnswer { try await open(call).collect() }
+
+    /// Sends a call and returns when the head of the final response has arrived.
+    func open(_ original: HTTPCall) async throws -> HTTPStream {
+        var call = original
+        var deadline: NIODeadline?
+        for _ in 0...Self.redirectsMax {
+            let address = try ServiceAddress(call.url)
+            let response = try await send(call, to: address, deadline: &deadline)
+            guard call.followsRedirects, let next = call.redirected(by: response, from: address) else {
+                return response
+            }
+            response.discardRemainder()
+            call = next
+        }
+        throw Unretryable("\(original.shownURL) redirects more than \(Self.redirectsMax) times")
+    }
+
+    /// - Parameter deadline: Set when the first request is admitted, so that waiting uses none of the timeout.
+    private func send(
+        _ call: HTTPCall, to address: ServiceAddress, deadline: inout NIODeadline?
+    ) async throws -> HTTPStream {
+        let request = try call.request(to: address)
+        let proxy = try settings.proxy(for: address.server)
+        let timeout = [call.timeout, StepAttempt.current?.timeout].compactMap { $0 }.min()
+        var resends = call.isRepeatable ? Self.resendsMax : 0
+        while true {
+            let permit = try await gate(for: address.server).enter(timeout: timeout ?? HTTP.defaultTimeout)
+            if deadline == nil { deadline = call.timeout.map { .now() + TimeAmount($0) } }
+            let exchange = HTTPExchange(permit: permit)
+            exchange.start(
+                request, on: client(ClientKey(proxy: proxy, pool: permit.pool)), deadline: deadline,
+                idleTimeout: call.idleTimeout)
+            do {
+                return HTTPStream(try await exchange.head(), exchange, bytesMax: call.answerBytesMax)
+            } catch {
+                // A server can close an idle connection at the moment that a request is sent on it.
+                guard resends > 0, permit.mayReuseConnection, exchange.wasClosedByServer else { throw error }
+                resends -= 1
+            }
+        }
+    }
+
+    private func gate(for server: ServiceAddress.Server) -> ServerGate {
+        gates.withLock { gates in
+            if let gate = gates[server] { return gate }
+            if gates.count >= Self.idleGatesMax { gates = gates.filter { $0.value.isInUse } }
+            let gate = ServerGate(name: server.authority)
+            gates[server] = gate
+            return gate
+        }
+    }
+
+    private func client(_ key: ClientKey) -> HTTPClient {
+        clients.withLock { clients in
+            if let client = clients[key] { return client }
+            let client = HTTPClient(
+                eventLoopGroup: MultiThreadedEventLoopGroup.singleton,
+                configuration: settings.configuration(proxy: key.proxy))
+            clients[key] = client
+            return client
+        }
+    }
+
+    private static let redirectsMax = 10
+    private static let resendsMax = 2
+    private static let idleGatesMax = 256
+}
+
+extension HTTPCall {
+    fileprivate func request(to address: ServiceAddress) throws -> HTTPClient.Request {
+        guard !method.isEmpty, method.utf8.allSatisfy({ 0x21...0x7E ~= $0 }) else {
+            throw Unretryable("\(method.debugDescription) is not a valid HTTP method")
+        }
+        var fields: HTTPHeaders = ["User-Agent": "apus"]
+        for (name, value) in headers.sorted(by: { $0.key < $1.key }) {
+            fields.replaceOrAdd(name: name, value: value)
+        }
+        if let idempotencyKey { fields.replaceOrAdd(name: "Idempotency-Key", value: idempotencyKey) }
+        do {
+            return try HTTPClient.Request(
+                url: address.url, method: HTTPMethod(rawValue: method), headers: fields,
+                body: body.isEmpty ? nil : .byteBuffer(ByteBuffer(bytes: body)))
+        } catch { throw Unretryable("\"\(shownURL)\" is not a valid URL") }
+    }
+
+    /// Returns the call that follows a redirect, or `nil` if the response is final.
+    ///
+    /// async-http-client can follow redirects too, but would forward headers such as `X-API-Key` to other
+    /// servers, and would turn a `POST` into a `GET`, so that a step succeeds without its effect.
+    fileprivate func redirected(by response: HTTPStream, from address: ServiceAddress) -> HTTPCall? {
+        let isRead = method == "GET" || method == "HEAD"
+        guard [303, 307, 308].contains(response.status) || isRead && [301, 302].contains(response.status),
+            let location = response.header("Location"), let target = address.resolve(location),
+            target.server.isSecure || !address.server.isSecure
+        else { return nil }
+        var next = self
+        next.url = target.url
+        if response.status == 303, !isRead {
+            (next.method, next.body) = ("GET", [])
+            next.headers = headers.filter { !$0.key.lowercased().hasPrefix("content-") }
+        }
+        if target.server != address.server {
+            next.headers = next.headers.filter { Self.headersForAnyServer.contains($0.key.lowercased()) }
+        }
+        return next
+    }
+
+    private static let headersForAnyServer: Set = [
+        "accept", "accept-encoding", "accept-language", "content-encoding", "content-type", "idempotency-key",
+        "range", "user-agent",
+    ]
+}

@@ -1,0 +1,104 @@
+import NIOCore
+import NIOPosix
+import Synchronization
+
+#if canImport(Glibc)
+import Glibc
+#else
+import Darwin
+#endif
+
+/// Suspends the requests to one server until its `Admission` decides about them.
+final class ServerGate: Sendable {
+    /// The permission to send one request. Release it exactly once.
+    struct Permit: Sendable {
+        let pool: Int
+        /// Whether an earlier request may have left an idle connection for this one.
+        let mayReuseConnection: Bool
+        fileprivate let gate: ServerGate
+        fileprivate let start = ContinuousClock.now
+
+        func release(succeeded: Bool) {
+            gate.update { state in
+                if succeeded { state.idleConnections += 1 }
+                return state.admission.finish(pool: pool, after: succeeded ? .now - start : nil)
+            }
+        }
+    }
+
+    private struct State {
+        var admission: Admission
+        var continuations: [Int: CheckedContinuation<Permit, any Error>] = [:]
+        var isTicking = false
+        /// An upper bound, because async-http-client does not report its connections.
+        var idleConnections = 0
+    }
+
+    private let name: String
+    private let state: Mutex<State>
+    private let requests = Atomic<Int>(0)
+
+    init(name: String) {
+        self.name = name
+        // One server may not use more than a quarter of the process's file descriptors.
+        let openFilesMax = sysconf(Int32(_SC_OPEN_MAX))
+        let limitMax = openFilesMax > 0 ? min(4_096, max(64, openFilesMax / 4)) : 4_096
+        state = Mutex(State(admission: Admission(limitMax: limitMax)))
+    }
+
+    var isInUse: Bool { state.withLock { $0.admission.active > 0 } }
+
+    /// - Parameter timeout: The time after which the caller will give up on the request.
+    func enter(timeout: Duration) async throws -> Permit {
+        let request = requests.add(1, ordering: .relaxed).newValue
+        return try await withTaskCancellationHandler {
+            try await withCheckedThrowingContinuation { continuation in
+                update { state in
+                    state.continuations[request] = continuation
+                    return state.admission.arrive(request, timeout: timeout)
+                }
+                if Task.isCancelled { cancel(request) }
+            }
+        } onCancel: {
+            cancel(request)
+        }
+    }
+
+    private func cancel(_ request: Int) {
+        let continuation = state.withLock { state in
+            let continuation = state.continuations.removeValue(forKey: request)
+            if continuation != nil { state.admission.cancel(request) }
+            return continuation
+        }
+        continuation?.resume(throwing: CancellationError())
+    }
+
+    /// Applies a change, and resumes the affected requests outside the lock.
+    private func update(_ change: (inout State) -> [Admission.Decision]) {
+        var outcomes: [(CheckedContinuation<Permit, any Error>?, Result<Permit, any Error>)] = []
+        var startsTimer = false
+        state.withLock { state in
+            for decision in change(&state) {
+                switch decision {
+                case .send(let request, let pool):
+                    let permit = Permit(pool: pool, mayReuseConnection: state.idleConnections > 0, gate: self)
+                    state.idleConnections = max(0, state.idleConnections - 1)
+                    outcomes.append((state.continuations.removeValue(forKey: request), .success(permit)))
+                case .reject(let request):
+                    let error = HTTPCallError.unreachable("too many concurrent requests to \(name)")
+                    outcomes.append((state.continuations.removeValue(forKey: request), .failure(error)))
+                }
+            }
+            startsTimer = state.admission.hasWaiters && !state.isTicking
+            if startsTimer { state.isTicking = true }
+        }
+        for (continuation, result) in outcomes { continuation?.resume(with: result) }
+        guard startsTimer else { return }
+        MultiThreadedEventLoopGroup.singleton.any().scheduleTask(in: TimeAmount(Admission.tickInterval)) {
+            self.update { state in
+                state.isTicking = false
+                return state.admission.tick()
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+import Testing
+
+@testable import ApusHTTP
+
+@Suite("Admission of HTTP requests")
+struct AdmissionTests {
+    private struct Outcome {
+        /// The ticks that each sent request waited.
+        var waits: [Int] = []
+        var rejected = 0
+        var fullestPool = 0
+    }
+
+    /// Simulates 60 seconds of requests with a timeout of 30 seconds.
+    private func simulate(arrivalsPerTick: Int, serviceTicks: Int, limitMax: Int) -> Outcome {
+        var admission = Admission(limitMax: limitMax)
+        var (outcome, endings, pools) = (Outcome(), [Int: [Int]](), [Int: Int]())
+        for now in 0..<600 {
+            var decisions = admission.tick()
+            for pool in endings.removeValue(forKey: now) ?? [] {
+                pools[pool, default: 0] -= 1
+                decisions += admission.finish(pool: pool, after: Admission.tickInterval * serviceTicks)
+            }
+            for number in 0..<arrivalsPerTick {
+                decisions += admission.arrive(now * arrivalsPerTick + number, timeout: .seconds(30))
+            }
+            for decision in decisions {
+                guard case .send(let request, let pool) = decision else {
+                    outcome.rejected += 1
+                    continue
+                }
+                outcome.waits.append(now - request / arrivalsPerTick)
+                endings[now + serviceTicks, default: []].append(pool)
+                pools[pool, default: 0] += 1
+                outcome.fullestPool = max(outcome.fullestPool, pools[pool, default: 0])
+            }
+        }
+        return outcome
+    }
+
+    @Test("A slow but healthy service receives every request almost at once")
+    func slowService() {
+        let outcome = simulate(arrivalsPerTick: 27, serviceTicks: 50, limitMax: 4_096)
+        #expect(outcome.rejected == 0)
+        #expect(outcome.waits.max() == 1)
+        #expect(outcome.fullestPool == Admission.poolSize)
+    }
+
+    @Test("Past the limit, requests fail unsent instead of being sent too late")
+    func overload() {
+        let outcome = simulate(arrivalsPerTick: 10, serviceTicks: 50, limitMax: 256)
+        #expect(outcome.rejected > 2_000)
+        #expect(outcome.waits.count == 12 * 256)
+        #expect(outcome.waits.max() == 30)
+    }
+
+    @Test("A cancelled request gives up its place")
+    func cancellation() {
+        var admission = Admission(limitMax: 1)
+        let first = (1...3).flatMap { admission.arrive($0, timeout: .seconds(30)) }
+        admission.cancel(2)
+        let second = admission.finish(pool: 0, after: nil)
+        #expect(first + second == [.send(request: 1, pool: 0), .send(request: 3, pool: 0)])
+    }
+}

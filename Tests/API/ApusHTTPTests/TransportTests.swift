@@ -1,0 +1,168 @@
+import Apus
+import Foundation
+import StubHTTPServer
+import Synchronization
+import Testing
+
+@testable import ApusHTTP
+
+/// Runs a test against a server, and returns the requests that the server received.
+@discardableResult
+func withServer(
+    _ handler: @escaping StubHTTPServer.Handler, _ body: (StubHTTPServer) async throws -> Void
+) async throws -> [StubRequest] {
+    let seen = Mutex<[StubRequest]>([])
+    let server = try await StubHTTPServer { request, response in
+        seen.withLock { $0.append(request) }
+        try await handler(request, response)
+    }
+    try await body(server)
+    await server.stop()
+    return seen.withLock { $0 }
+}
+
+@Suite("HTTP transport", .timeLimit(.minutes(2)))
+struct TransportTests {
+    /// Responds to `/302?URL` with that redirect, and to any other path with 200.
+    private let redirecting: StubHTTPServer.Handler = { request, response in
+        let parts = request.target.dropFirst().split(separator: "?", maxSplits: 1)
+        guard parts.count == 2, let status = Int(parts[0]) else { return try await response.send() }
+        try await response.send(status, headers: ["Location": String(parts[1])], body: Array("moved".utf8))
+    }
+
+    @Test("A redirect never turns a POST into a GET unless it is a 303")
+    func redirectedMethods() async throws {
+        let seen = try await withServer(redirecting) { server in
+            _ = try await HTTP.get(server.url + "/302?/a")
+            try await HTTP.post(server.url + "/307?b", json: 1)
+            try await HTTP.post(server.url + "/303?/c", json: 2)
+            await #expect(throws: HTTPStatusError.self) {
+                try await HTTP.post(server.url + "/301?/d", json: 3)
+            }
+            let unfollowed = try await HTTP.send(HTTPCall("GET", server.url + "/302?/e"))
+            #expect(unfollowed.header("location") == "/e")
+        }
+        let arrived = seen.filter { $0.target.count == 2 }.map {
+            "\($0.method) \($0.target) \($0.body.count)"
+        }
+        #expect(arrived == ["GET /a 0", "POST /b 1", "GET /c 0"])
+    }
+
+    @Test("Credentials follow a redirect only to the same server, and a cycle fails")
+    func redirectedHeaders() async throws {
+        let headers = ["X-API-Key": "secret", "Accept": "text/plain"]
+        let elsewhere = try await withServer(redirecting) { other in
+            let here = try await withServer(redirecting) { server in
+                _ = try await HTTP.get(server.url + "/302?/308?\(other.url)/end", headers: headers)
+            }
+            #expect(here.map { $0.headers["x-api-key"] } == ["secret", "secret"])
+        }
+        #expect(elsewhere.map { [$0.headers["x-api-key"], $0.headers["accept"]] } == [[nil, "text/plain"]])
+        let cycle = try await withServer {
+            try await $1.send(302, headers: ["Location": "/"])
+        } _: { server in
+            await #expect(throws: Unretryable.self) { try await HTTP.get(server.url) }
+        }
+        #expect(cycle.count == 11)
+    }
+
+    @Test("A compressed response is decompressed, and the size limit applies to the result")
+    func compression() async throws {
+        // 1,000 times "a".
+        let gzip = Array(try #require(Data(base64Encoded: "H4sIAAAAAAACA0tMHAWjYBQMdwAAA9o4mugDAAA=")))
+        try await withServer {
+            try await $1.send(headers: ["Content-Encoding": "gzip"], body: gzip)
+        } _: { server in
+            let text = try await HTTP.get(server.url).text
+            #expect(text == String(repeating: "a", count: 1_000))
+            var call = HTTPCall("GET", server.url)
+            call.answerBytesMax = 999
+            await #expect(throws: Unretryable.self) { try await HTTP.send(call) }
+        }
+    }
+
+    @Test("Only a repeatable request is resent when a reused connection ends", arguments: [false, true])
+    func staleConnections(isReset: Bool) async throws {
+        let used = Mutex<Set<Int>>([])
+        let seen = try await withServer { request, response in
+            let isFirst = used.withLock { $0.insert(request.connection).inserted }
+            if isFirst { try await response.send() } else { try await response.cut(reset: isReset) }
+        } _: { server in
+            let transport = HTTPTransport(environment: [:])
+            _ = try await transport.perform(HTTPCall("GET", server.url + "/first"))
+            _ = try await transport.perform(
+                HTTPCall("POST", server.url + "/keyed", headers: ["Idempotency-Key": "k"]))
+            await #expect(throws: HTTPCallError.brokenOff("closed by the peer")) {
+                try await transport.perform(HTTPCall("POST", server.url + "/plain"))
+            }
+        }
+        #expect(seen.map(\.target) == ["/first", "/keyed", "/keyed", "/plain"])
+    }
+
+    @Test("Characters that a URL cannot contain are escaped, and existing escapes are kept")
+    func urlCharacters() async throws {
+        let seen = try await withServer {
+            try await $1.send()
+        } _: { server in
+            _ = try await HTTP.get(server.url + #"/auth0|1/a%2Fb/?q={"a":[1]}&rate=5%&x=%41"#)
+            _ = try await HTTP.get(server.url + "?q=1")
+        }
+        #expect(seen.map(\.target) == ["/auth0%7C1/a%2Fb/?q=%7B%22a%22:%5B1%5D%7D&rate=5%25&x=%41", "/?q=1"])
+    }
+
+    @Test("Requests to a slow server run concurrently beyond the initial limit")
+    func slowServer() async throws {
+        let count = Admission.initialLimit + 40
+        let (arrivals, arrived) = AsyncStream.makeStream(of: StubResponse.self)
+        try await withServer {
+            arrived.yield($1)
+        } _: { server in
+            try await withThrowingTaskGroup(of: Int.self) { [url = server.url] group in
+                for _ in 0..<count { group.addTask { try await HTTP.get(url).status } }
+                // No response is sent until every request has arrived.
+                let responses = await arrivals.prefix(count).reduce(into: []) { $0.append($1) }
+                for response in responses { try await response.send() }
+                let succeeded = try await group.reduce(0) { $0 + ($1 == 200 ? 1 : 0) }
+                #expect(succeeded == count)
+            }
+        }
+    }
+
+    @Test("A request goes through the proxy that the environment names")
+    func proxyConnection() async throws {
+        let seen = try await withServer {
+            try await $1.send(407)
+        } _: { proxy in
+            let transport = HTTPTransport(environment: [
+                "https_proxy": "http://me:p%40ss@127.0.0.1:\(proxy.port)"
+            ])
+            await #expect(throws: HTTPCallError.unreachable("proxy authentication required")) {
+                try await transport.perform(HTTPCall("GET", "https://service.invalid/"))
+            }
+        }
+        #expect(seen.first.map { [$0.method, $0.target] } == ["CONNECT", "service.invalid:443"])
+        #expect(seen.first?.headers["proxy-authorization"] == "Basic bWU6cEBzcw==")
+    }
+
+    @Test("NO_PROXY and loopback addresses bypass the proxy")
+    func proxySelection() throws {
+        let settings = ConnectionSettings(environment: [
+            "HTTP_PROXY": "proxy:3128", "NO_PROXY": " .Corp.test, exact.test:81,10.0.0.0/8",
+        ])
+        func isProxied(_ url: String) throws -> Bool {
+            try settings.proxy(for: ServiceAddress(url).server) != nil
+        }
+        for host in ["a.corp.test", "corp.test", "exact.test:81", "10.9.8.7", "localhost", "[::1]:80"] {
+            #expect(try !isProxied("http://\(host)"), "\(host)")
+        }
+        for host in ["notcorp.test", "exact.test", "11.0.0.1", "127.0.0.1.test"] {
+            #expect(try isProxied("http://\(host)"), "\(host)")
+        }
+        #expect(try !isProxied("https://other.test"))
+        let invalid = ConnectionSettings(environment: ["all_proxy": "ftp://me:secret@proxy"])
+        let error = #expect(throws: Unretryable.self) {
+            try invalid.proxy(for: ServiceAddress("https://other.test").server)
+        }
+        #expect(error?.description.contains("secret") == false)
+    }
+}
