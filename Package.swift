@@ -132,6 +132,7 @@ let package = Package(
         .library(name: "ApusClient", targets: ["ApusClient"]),
         .library(name: "ApusHTTP", targets: ["ApusHTTP"]),
         .library(name: "ApusModels", targets: ["ApusModels"]),
+        .library(name: "ApusProviders", targets: ["ApusProviders"]),
         .library(name: "ApusTesting", targets: ["ApusTesting"]),
         .executable(name: "apus", targets: ["ApusCommand"]),
         .executable(name: "apus-load", targets: ["apus-load"]),
@@ -140,6 +141,7 @@ let package = Package(
         .executable(name: "announced", targets: ["Announced"]),
         .executable(name: "steered-shop", targets: ["SteeredShop"]),
         .executable(name: "outside-world", targets: ["OutsideWorld"]),
+        .executable(name: "scripted-model", targets: ["ScriptedModelProgram"]),
         // For Benchmarks/, a package of its own; not an interface for anybody else.
         .library(
             name: "ApusInternals",
@@ -167,6 +169,7 @@ let package = Package(
         vocabulary("TimeAndChance"),
         vocabulary("TimeZones", ["ByteCoding", "TimeAndChance"]),
         vocabulary("SQLValues", ["TimeAndChance"]),
+        vocabulary("ApusEventStream"),
         vocabulary("DeclaredTypes", ["ApusIdentifiers"]),
         driver("TLSStream", in: "Base", ["CApusOpenSSL"]),
 
@@ -248,11 +251,14 @@ let package = Package(
                 "ClientProtocol", httpTypes,
             ]),
         authoring("ApusModels", ["Apus", "ClientProtocol", "DeclaredTypes"]),
+        authoring("ApusModelWire", ["Apus", "ApusEventStream", "ApusModels"]),
         client("ApusClient", ["Apus", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),
         host(
             "ApusHTTP", in: "API",
-            ["Apus", "HTTPCalls", "TLSChannel", "TLSStream", "CApusOpenSSL", deque, httpClient, httpTypes]
-                + nio),
+            ["Apus", "ApusEventStream", "ClientProtocol", "HTTPCalls", "SQLValues", deque, httpClient] + nio),
+        host(
+            "ApusProviders", in: "API",
+            ["Apus", "ApusEventStream", "ApusHTTP", "ApusModelWire", "ApusModels"]),
         host(
             "NodeAssembly", in: "API",
             [
@@ -311,6 +317,10 @@ let package = Package(
             path: "Tests/Support/SteeredShop"),
         support("OutsideWorldServer", nio),
         supportingProgram("OutsideWorld", ["OutsideWorldServer"]),
+        support("StubHTTPServer", nio),
+        support("ScriptedModelServer", ["ApusModels", "StubHTTPServer"]),
+        supportingProgram("ScriptedModelProgram", ["ScriptedModelServer"]),
+        support("PythonPrograms"),
 
         // The cluster in one process, in virtual time, on disks with faults
         .target(name: "CFaultyDisk", dependencies: ["CApusSQLite"], path: "Tests/Support/CFaultyDisk"),
@@ -429,8 +439,14 @@ let package = Package(
             [
                 "Apus", "ActorHost", "AnnouncedPrograms", "ClientGateway", "ClientProtocol", "CApusOpenSSL",
                 "FakeActors", "OutsideWorldServer", "SessionCore", "TLSChannel", "TLSStream",
-                "WorkflowTrials", logging,
+                "WorkflowTrials", "ApusEventStream", "StubHTTPServer", logging,
             ] + nio),
+        tests(
+            of: "ApusProviders", in: "API",
+            [
+                "Apus", "ApusEventStream", "ApusModelWire", "ApusModels", "PythonPrograms",
+                "ScriptedModelServer", "StubHTTPServer", "WorkflowCore",
+            ]),
         tests(
             "NodeTests", in: "API",
             [
@@ -491,6 +507,7 @@ let package = Package(
                 "PartitionStore", "ActorHost", "ClientGateway", "OperatorCommands", "ReplicationCore",
                 "PlacementCore", "ConsensusCore", "ControlCore", "ConsensusStore", "MembershipCore",
                 "MeshProtocol", "MeshTransport", "ClusterMembership", "ClusterHost", "TimeZones",
+                "ApusEventStream", "ApusModelWire", "ApusModels",
             ], path: "Tests/Fuzz/FuzzTargets", swiftSettings: house),
         tests("FuzzTests", in: "Fuzz", ["FuzzTargets"]),
         tests("TidyTests", in: "House"),

@@ -33,7 +33,7 @@ public struct FuzzTarget: Sendable {
         .actorMessage, .messageBatch, .batchResult, .messageStreams, .undeliveredMessage,
         .batchHeader, .controlEntry, .witness, .actorImage, .renewal, .identityFile, .keyCoding, .logScan,
         .jsonValue, .cbor, .jsonObject, .httpRoute, .knownActor, .messageAssembly, .operatorDocuments,
-        .routingMap,
+        .routingMap, .eventStream, .openAIStream, .anthropicStream, .toolArguments,
         .clusterEntry, .clusterState, .mapUpdate, .handovers, .raftMessage, .raftDisk,
         .consensusSeal, .controlRequest, .controlReply, .formatStatus,
         .meshStream, .meshHandshake, .membershipFile, .peersFile, .tokenBook, .joinDetails,

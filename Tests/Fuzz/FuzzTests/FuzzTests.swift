@@ -87,6 +87,7 @@ struct FuzzTests {
         "AccessCore/AccessGrant": "AccessBook",
         "AccessCore/RequestContext": "RequestContext",
         "AccessCore/TraceContext": "RequestContext",
+        "ApusModels/TypedSchema": "ToolArguments",
         "TimeZones/ZoneFile": "ZoneFile",
         "ScheduleCore/Schedule": "ScheduleBook",
         "ScheduleCore/ScheduleRule": "ScheduleBook",

@@ -1,0 +1,80 @@
+import ApusModels
+
+/// One content block of an Anthropic message that is being streamed.
+struct AnthropicBlock: Sendable {
+    let type: String
+    /// The ID of a `tool_use` block.
+    let callID: String?
+    private let name: String
+    private let initial: RawJSON
+    /// The text, the reasoning or the tool input, depending on the type.
+    private var content = StreamedText()
+    /// The signature as it was written between its quotes, so that its escapes are preserved.
+    private var signature: [UInt8] = []
+    private var unknown = UnknownFields()
+
+    /// Returns `nil` if the block lacks a required member.
+    init?(_ json: RawJSON) {
+        let fields = json.fields
+        guard let type = fields["type"]?.string else { return nil }
+        self.type = type
+        callID = type == "tool_use" ? fields["id"]?.nonEmptyString : nil
+        name = fields["name"]?.string ?? ""
+        guard type != "tool_use" || callID != nil && !name.isEmpty else { return nil }
+        initial = json
+        unknown.merge(json, except: ["type", "text", "thinking", "signature", "id", "name", "input"])
+    }
+
+    /// Returns the deltas for the content that the block started with.
+    mutating func start() -> [ModelDelta] {
+        callID.map { [.toolCallStart(id: $0, name: name)] } ?? consume(initial.fields)
+    }
+
+    mutating func consume(_ delta: [String: RawJSON]) -> [ModelDelta] {
+        switch type {
+        case "text":
+            if let citation = delta["citation"] { unknown.merge(["citations": [citation]], except: []) }
+            let piece = content.append(delta["text"])
+            return piece.isEmpty ? [] : [.text(piece)]
+        case "thinking":
+            if let piece = delta["signature"], piece.string != nil {
+                signature += piece.bytes.dropFirst().dropLast()
+            }
+            let piece = content.append(delta["thinking"])
+            return piece.isEmpty ? [] : [.reasoning(piece)]
+        default:
+            let piece = content.append(delta["partial_json"])
+            guard let callID, !piece.isEmpty else { return [] }
+            return [.toolCallArguments(id: callID, text: piece)]
+        }
+    }
+
+    func parts(isCutShort: Bool) -> [MessagePart] {
+        let provider = AnthropicRequest.provider
+        if let callID {
+            // A server that does not stream the input puts all of it in the block's start.
+            let whole = initial["input"].flatMap { $0.members?.isEmpty == false ? $0.description : nil }
+            let call = ToolCall(
+                id: callID, name: name, streamed: content.text.isEmpty ? whole ?? "" : content.text,
+                isCutShort: isCutShort, fields: unknown.providerFields(provider))
+            return [.toolCall(call)]
+        }
+        switch type {
+        case "text":
+            guard !content.text.isEmpty else { return [] }
+            return [.text(content.text)] + (unknown.providerFields(provider).map { [.opaque($0)] } ?? [])
+        case "thinking":
+            let quote = [UInt8(ascii: "\"")]
+            let json = RawJSON.object(
+                [("signature", RawJSON(bytes: quote + signature + quote))] + unknown.members)
+            let fields = ProviderFields(provider: provider, json: json)
+            return [.reasoning(Reasoning(text: content.text, providerFields: fields))]
+        default:
+            // A server-side tool streams its input like any other tool.
+            let json = RawJSON(parsing: content.text).map {
+                RawJSON.object((initial.members ?? []).map { ($0, $1) }, overriddenBy: ["input": $0])
+            }
+            return [.opaque(ProviderFields(provider: provider, json: json ?? initial))]
+        }
+    }
+}

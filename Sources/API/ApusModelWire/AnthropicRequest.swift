@@ -1,0 +1,134 @@
+import ApusModels
+
+/// Writes the body of a streamed request to the Anthropic messages API.
+package struct AnthropicRequest {
+    /// The value of `ProviderFields.provider`.
+    static let provider = "anthropic"
+
+    private let model: String
+    private let defaultOutputTokensMax: Int
+    private let extraBody: RawJSON
+
+    package init(model: String, defaultOutputTokensMax: Int, extraBody: RawJSON = [:]) {
+        self.model = model
+        self.defaultOutputTokensMax = defaultOutputTokensMax
+        self.extraBody = extraBody
+    }
+
+    package func body(of request: ModelRequest) -> RawJSON {
+        let hasTools = !request.tools.isEmpty
+        var extra = extraBody
+        if let schema = request.outputSchema {
+            // `output_config` also holds settings such as `effort`, which the caller may have set.
+            let format: RawJSON = ["type": "json_schema", "schema": schema]
+            let config = RawJSON.object([("format", format)], overriddenBy: extra["output_config"] ?? [:])
+            extra = .object((extra.members ?? []).map { ($0, $1) }, overriddenBy: ["output_config": config])
+        }
+        return .object(
+            [
+                ("model", .string(model)),
+                ("max_tokens", .integer(request.outputTokensMax ?? defaultOutputTokensMax)),
+                ("system", request.system.flatMap { Self.isBlank($0) ? nil : .string($0) }),
+                ("messages", .array(Self.messages(request.messages))), ("stream", .boolean(true)),
+                ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
+                ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
+                ("temperature", request.temperature.map(RawJSON.number)),
+            ], overriddenBy: extra)
+    }
+
+    /// Merges consecutive messages of one side, because all results must be in the message after their calls.
+    private static func messages(_ messages: [ChatMessage]) -> [RawJSON] {
+        var turns: [(isAssistant: Bool, blocks: [RawJSON])] = []
+        var ids = CallIDs()
+        for message in messages {
+            let isAssistant = message.role == .assistant
+            // The API rejects a message that is empty or has only reasoning, which a stop can leave behind.
+            guard !isBlank(message.text) || !message.toolCalls.isEmpty || !message.toolResults.isEmpty else {
+                continue
+            }
+            if turns.last?.isAssistant != isAssistant { turns.append((isAssistant, [])) }
+            turns[turns.count - 1].blocks += blocks(of: message.parts, ids: &ids)
+        }
+        return turns.map {
+            ["role": .string($0.isAssistant ? "assistant" : "user"), "content": .array($0.blocks)]
+        }
+    }
+
+    private static func blocks(of parts: [MessagePart], ids: inout CallIDs) -> [RawJSON] {
+        var (results, blocks) = ([RawJSON](), [RawJSON]())
+        for (index, part) in parts.enumerated() {
+            switch part {
+            case .text(let text) where !isBlank(text):
+                var extra: RawJSON = [:]
+                // The decoder stores the other members of a text block, such as citations, in the next part.
+                if case .opaque(let fields) = parts.dropFirst(index + 1).first, fields.provider == provider,
+                    fields.json["type"] == nil
+                {
+                    extra = fields.json
+                }
+                blocks.append(block("text", [("text", .string(text))], extra))
+            case .reasoning(let reasoning):
+                let fields = reasoning.providerFields.json(for: provider)
+                guard fields["signature"]?.nonEmptyString != nil else { continue }
+                blocks.append(block("thinking", [("thinking", .string(reasoning.text))], fields))
+            case .toolCall(let call):
+                let id = ids.assign(call.id)
+                blocks.append(
+                    block(
+                        "tool_use",
+                        [("id", id), ("name", .string(call.name)), ("input", call.argumentsObject)],
+                        call.providerFields.json(for: provider)))
+            case .toolResult(let result):
+                let content = isBlank(result.content) && result.isError ? "Error" : result.content
+                results.append([
+                    "type": "tool_result", "tool_use_id": ids[result.callID],
+                    "content": isBlank(content) ? nil : .string(content),
+                    "is_error": result.isError ? .boolean(true) : nil,
+                ])
+            case .opaque(let fields) where fields.provider == provider && fields.json["type"] != nil:
+                blocks.append(fields.json)
+            case .text, .opaque: break
+            }
+        }
+        return results + blocks
+    }
+
+    private static func block(
+        _ type: String, _ members: [(name: String, value: RawJSON?)], _ extra: RawJSON
+    ) -> RawJSON {
+        .object([("type", .string(type))] + members, overriddenBy: extra)
+    }
+
+    private static func isBlank(_ text: String) -> Bool { text.allSatisfy(\.isWhitespace) }
+
+    private static func tool(_ tool: ToolDefinition) -> RawJSON {
+        [
+            "name": .string(tool.name), "description": .string(tool.description),
+            "input_schema": tool.inputSchema,
+        ]
+    }
+
+    private static func choice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
+        switch choice {
+        case .automatic: nil
+        case .disabled: ["type": "none"]
+        case .required: ["type": "any"]
+        case .tool(let name): ["type": "tool", "name": .string(name)]
+        }
+    }
+}
+
+/// Adapts the call IDs of other providers, which may repeat or contain characters that Anthropic rejects.
+private struct CallIDs {
+    private var latest: [String: String] = [:]
+    private var used: Set<String> = []
+
+    mutating func assign(_ id: String) -> RawJSON {
+        var valid = String(id.map { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_" })
+        while valid.isEmpty || !used.insert(valid).inserted { valid += "_\(used.count)" }
+        latest[id] = valid
+        return .string(valid)
+    }
+
+    subscript(id: String) -> RawJSON { .string(latest[id] ?? id) }
+}

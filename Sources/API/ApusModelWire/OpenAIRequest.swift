@@ -1,0 +1,98 @@
+import ApusModels
+
+/// Writes the body of a streamed chat completions request.
+package struct OpenAIRequest {
+    /// The value of `ProviderFields.provider`.
+    static let provider = "openai"
+
+    private let model: String
+    private let outputLimitName: String
+    private let extraBody: RawJSON
+
+    package init(model: String, outputLimitName: String, extraBody: RawJSON = [:]) {
+        self.model = model
+        self.outputLimitName = outputLimitName
+        self.extraBody = extraBody
+    }
+
+    package func body(of request: ModelRequest) -> RawJSON {
+        let system = request.system.map { Self.message("system", .string($0)) }
+        let messages = (system.map { [$0] } ?? []) + request.messages.flatMap(Self.messages)
+        let hasTools = !request.tools.isEmpty
+        return .object(
+            [
+                ("model", .string(model)), ("messages", .array(messages)), ("stream", .boolean(true)),
+                ("stream_options", .object([("include_usage", .boolean(true))])),
+                ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
+                ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
+                ("response_format", request.outputSchema.map(Self.format)),
+                (outputLimitName, request.outputTokensMax.map(RawJSON.integer)),
+                ("temperature", request.temperature.map(RawJSON.number)),
+            ], overriddenBy: extraBody)
+    }
+
+    private static func message(_ role: RawJSON, _ content: RawJSON) -> RawJSON {
+        ["role": role, "content": content]
+    }
+
+    private static func messages(_ message: ChatMessage) -> [RawJSON] {
+        guard message.role != .assistant else { return assistant(message).map { [$0] } ?? [] }
+        let results = message.toolResults.map { result -> RawJSON in
+            // The protocol has no flag for a failed call.
+            let content = result.isError ? "Error: \(result.content)" : result.content
+            return ["role": "tool", "tool_call_id": .string(result.callID), "content": .string(content)]
+        }
+        return results + (message.text.isEmpty ? [] : [Self.message("user", .string(message.text))])
+    }
+
+    private static func assistant(_ message: ChatMessage) -> RawJSON? {
+        let (text, calls) = (message.text, message.toolCalls.map(call))
+        guard !text.isEmpty || !calls.isEmpty else { return nil }
+        var json: RawJSON = [
+            "role": "assistant", "content": text.isEmpty ? RawJSON.null : .string(text),
+            "tool_calls": calls.isEmpty ? nil : .array(calls),
+        ]
+        for part in message.parts {
+            var extra: RawJSON = [:]
+            if case .opaque(let fields) = part, fields.provider == provider { extra = fields.json }
+            // Some servers require the reasoning that led to a call, under the name that they gave it.
+            if case .reasoning(let reasoning) = part, !calls.isEmpty,
+                let name = reasoning.providerFields.json(for: provider)["field"]?.string
+            {
+                extra = .object([(name, .string(reasoning.text))])
+            }
+            if extra != [:] { json = .object((json.members ?? []).map { ($0, $1) }, overriddenBy: extra) }
+        }
+        return json
+    }
+
+    private static func call(_ call: ToolCall) -> RawJSON {
+        let function: RawJSON = [
+            "name": .string(call.name), "arguments": .string(call.argumentsObject.description),
+        ]
+        return .object(
+            [("id", .string(call.id)), ("type", .string("function")), ("function", function)],
+            overriddenBy: call.providerFields.json(for: provider))
+    }
+
+    private static func tool(_ tool: ToolDefinition) -> RawJSON {
+        let function: RawJSON = [
+            "name": .string(tool.name), "description": .string(tool.description),
+            "parameters": tool.inputSchema,
+        ]
+        return ["type": "function", "function": function]
+    }
+
+    private static func choice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
+        switch choice {
+        case .automatic: nil
+        case .disabled: .string("none")
+        case .required: .string("required")
+        case .tool(let name): ["type": "function", "function": ["name": .string(name)]]
+        }
+    }
+
+    private static func format(_ schema: RawJSON) -> RawJSON {
+        ["type": "json_schema", "json_schema": ["name": "output", "schema": schema]]
+    }
+}

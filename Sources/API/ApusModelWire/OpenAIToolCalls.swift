@@ -1,0 +1,84 @@
+import ApusModels
+
+/// Assembles tool calls from the pieces in a chat completions stream.
+///
+/// OpenAI identifies a call by `index`. Gemini omits the index and sometimes the ID, and some versions of
+/// Ollama give every call the index 0.
+struct OpenAIToolCalls: Sendable {
+    private struct Call {
+        var index: Int?
+        /// The ID that the server sent, if any.
+        var serverID: String?
+        var id: String
+        var name: String?
+        var arguments = StreamedText()
+        var unknown = UnknownFields()
+
+        var hasCompleteArguments: Bool {
+            arguments.text.utf8.last == UInt8(ascii: "}") && RawJSON(parsing: arguments.text) != nil
+        }
+    }
+
+    private let idPrefix: String
+    private var calls: [Call] = []
+
+    init(idPrefix: String) { self.idPrefix = idPrefix }
+
+    mutating func consume(_ json: RawJSON) throws(ModelError) -> [ModelDelta] {
+        let piece = json.fields
+        let function = piece["function"]?.fields ?? [:]
+        let (index, id) = (piece["index"]?.integer, piece["id"]?.nonEmptyString)
+        let (name, arguments) = (function["name"]?.nonEmptyString, function["arguments"] ?? "")
+        let place = place(index: index, id: id, name: name, hasArguments: arguments != "") ?? calls.count
+        if place == calls.count {
+            try ResponseLimits.check(parts: calls.count + 1)
+            var unique = id ?? "\(idPrefix)_\(place)"
+            while calls.contains(where: { $0.id == unique }) { unique += "_\(place)" }
+            calls.append(Call(index: index, serverID: id, id: unique))
+        }
+        calls[place].unknown.merge(json, except: ["index", "id", "type", "function"])
+        // Some servers send the arguments as an object instead of a string.
+        var added =
+            arguments.isObject
+            ? calls[place].arguments.append(text: arguments.description)
+            : calls[place].arguments.append(arguments)
+        var deltas: [ModelDelta] = []
+        if calls[place].name == nil {
+            guard let name else { return [] }
+            calls[place].name = name
+            added = calls[place].arguments.text
+            deltas.append(.toolCallStart(id: calls[place].id, name: name))
+        }
+        if !added.isEmpty { deltas.append(.toolCallArguments(id: calls[place].id, text: added)) }
+        return deltas
+    }
+
+    /// Returns the call that a piece continues, or `nil` if the piece starts a call.
+    private func place(index: Int?, id: String?, name: String?, hasArguments: Bool) -> Int? {
+        let sameIndex = calls.indices.filter { index == nil || calls[$0].index == index }
+        guard let place = sameIndex.last(where: { id != nil && calls[$0].serverID == id }) ?? sameIndex.last
+        else {
+            // A signature can arrive in a piece of its own, with an index that the call did not have.
+            guard id == nil, name == nil, !hasArguments, let index else { return nil }
+            return calls.indices.contains(index) ? index : calls.indices.last
+        }
+        guard let name, let known = calls[place].name else { return place }
+        let isAnother =
+            name != known || id != nil && id != calls[place].serverID
+            || hasArguments && calls[place].hasCompleteArguments
+        return isAnother ? nil : place
+    }
+
+    func completed(isCutShort: Bool) throws(ModelError) -> [ToolCall] {
+        if !isCutShort, calls.contains(where: { $0.name == nil && !$0.arguments.text.isEmpty }) {
+            throw ModelError(.invalidResponse, "a tool call has no name")
+        }
+        return calls.compactMap { call in
+            call.name.map {
+                ToolCall(
+                    id: call.id, name: $0, streamed: call.arguments.text, isCutShort: isCutShort,
+                    fields: call.unknown.providerFields(OpenAIRequest.provider))
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+import Apus
+import ApusModels
+
+extension ModelError {
+    /// Classifies an error response, or an error event in a stream if `status` is `nil`.
+    /// - Parameter header: Returns a response header by its lowercase name.
+    package init(
+        body: [UInt8], status: Int?, retryAfter: Duration? = nil, header: (String) -> String? = { _ in nil }
+    ) {
+        // Gemini wraps the error in an array.
+        let document = RawJSON(bytes: body).map { $0.elements?.first ?? $0 }
+        let error = document?["error"] ?? document
+        let text = error?["message"]?.string ?? error?.string ?? String(decoding: body, as: UTF8.self)
+        let message = String(text.unicodeScalars.prefix(500))
+        let labels = Set(["code", "type", "status"].compactMap { error?[$0]?.string })
+        let code = Self.code(
+            status: status ?? error?["code"]?.integer, labels: labels, message: message.lowercased())
+        self.init(code, message, status: status)
+        switch header("x-should-retry") {
+        case "true": retryAdvice = .byPolicy
+        case "false": retryAdvice = .never
+        default: break
+        }
+        let millis = header("retry-after-ms").flatMap(Double.init).flatMap {
+            $0 >= 0 ? min($0, 3_600_000) : nil
+        }
+        if retryAdvice == .byPolicy, let delay = millis.map({ .milliseconds($0) }) ?? retryAfter {
+            retryAdvice = .after(delay)
+        }
+    }
+
+    private static func code(status: Int?, labels: Set<String>, message: String) -> Code {
+        if let code = labels.sorted().lazy.compactMap({ specificLabels[$0] }).first { return code }
+        let isRejection = status.map { [400, 413, 422].contains($0) } ?? !labels.contains("rate_limit_error")
+        if isRejection, contextPhrases.contains(where: { message.contains($0) }) { return .contextTooLong }
+        if message.contains("credit balance is too low") { return .quotaExceeded }
+        switch status ?? labels.sorted().lazy.compactMap({ statusesOfLabels[$0] }).first ?? 500 {
+        case 401, 403: return .unauthorized
+        case 402: return .quotaExceeded
+        case 413: return .contextTooLong
+        case 429: return .rateLimited
+        case 408, 409, 425: return .unavailable
+        case 300..<500: return .invalidRequest
+        default: return .unavailable
+        }
+    }
+
+    /// Labels that mean more than the status that they come with.
+    private static let specificLabels: [String: Code] = [
+        "insufficient_quota": .quotaExceeded, "billing_error": .quotaExceeded,
+        "context_length_exceeded": .contextTooLong, "exceed_context_size_error": .contextTooLong,
+    ]
+
+    /// The status that an error inside a stream would have had as a response.
+    private static let statusesOfLabels = [
+        "invalid_request_error": 400, "authentication_error": 401, "permission_error": 403,
+        "not_found_error": 404, "request_too_large": 413, "rate_limit_error": 429, "rate_limit_exceeded": 429,
+    ]
+
+    /// Anthropic, vLLM and Gemini report a long prompt only in the message.
+    private static let contextPhrases = [
+        "prompt is too long", "context length", "context window", "context limit",
+        "exceeds the maximum number of tokens",
+    ]
+}

@@ -1,0 +1,95 @@
+import ApusModelWire
+import ApusModels
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// A tool that an MCP server offers.
+public struct MCPTool: Hashable, Sendable, Codable {
+    /// The server's name for the tool, which can contain characters that model providers reject.
+    public var name: String
+    public var description: String
+    /// The JSON Schema of the arguments.
+    public var inputSchema: RawJSON
+    /// Whether the server claims that the tool changes nothing.
+    public var isReadOnly: Bool
+
+    init(listed json: RawJSON) throws(MCPError) {
+        let fields = json.fields
+        guard let name = fields["name"]?.string else { throw MCPError("a listed tool has no name") }
+        self.name = name
+        description = (fields["description"] ?? fields["title"])?.string ?? ""
+        // OpenAI rejects an object schema without `properties`, which servers omit for a tool without input.
+        inputSchema = .object(
+            [("type", .string("object")), ("properties", .object([]))],
+            overriddenBy: fields["inputSchema"] ?? [:])
+        isReadOnly = fields["annotations"]?["readOnlyHint"]?.boolean ?? false
+    }
+
+    /// Returns a definition for each tool, in order, with unique names that model providers accept.
+    public static func definitions(of tools: [MCPTool], prefix: String = "") -> [ToolDefinition] {
+        var used: Set<String> = []
+        return tools.map { tool in
+            let valid = String(
+                (prefix + tool.name).map {
+                    $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_"
+                })
+            var (name, number) = (String(valid.prefix(64)), used.count)
+            while name.isEmpty || !used.insert(name).inserted {
+                number += 1
+                name = "\(valid.prefix(56))_\(number)"
+            }
+            return ToolDefinition(name: name, description: tool.description, inputSchema: tool.inputSchema)
+        }
+    }
+
+    /// The tool's name, and the arguments that the schema marks with `x-mcp-header`.
+    func routingHeaders(for arguments: RawJSON) -> [String: String] {
+        var headers = ["Mcp-Name": Self.headerValue(name)]
+        var pending = [(schema: inputSchema, value: arguments)]
+        while let (schema, value) = pending.popLast() {
+            let members = value.fields
+            for (name, property) in schema["properties"]?.members ?? [] {
+                guard let member = members[name] else { continue }
+                if member.isObject {
+                    pending.append((property, member))
+                } else if let header = property["x-mcp-header"]?.string, member.elements == nil {
+                    headers["Mcp-Param-\(header)"] = Self.headerValue(member.string ?? member.description)
+                }
+            }
+        }
+        return headers
+    }
+
+    /// Wraps text in Base64 unless it survives in a header unchanged.
+    private static func headerValue(_ text: String) -> String {
+        let isPlain =
+            text.utf8.allSatisfy { 0x20...0x7E ~= $0 } && text.first != " " && text.last != " "
+            && !(text.hasPrefix("=?base64?") && text.hasSuffix("?="))
+        return isPlain ? text : "=?base64?\(Data(text.utf8).base64EncodedString())?="
+    }
+}
+
+/// The result of an MCP tool call.
+public struct MCPToolResult: Hashable, Sendable, Codable {
+    /// The content as text. Images, audio and binary resources are replaced by a short note.
+    public var text: String
+    public var structuredContent: RawJSON?
+    /// Whether the tool failed. ``text`` then explains the failure.
+    public var isError: Bool
+
+    init(_ result: RawJSON) {
+        let fields = result.fields
+        let texts = (fields["content"]?.elements ?? []).map { item in
+            let resource = item["resource"] ?? item
+            let label = (resource["uri"] ?? resource["mimeType"])?.string ?? "content omitted"
+            return resource["text"]?.string ?? "[\(item["type"]?.string ?? "unknown"): \(label)]"
+        }
+        structuredContent = fields["structuredContent"]
+        text = texts.isEmpty ? structuredContent?.description ?? "" : texts.joined(separator: "\n")
+        isError = fields["isError"]?.boolean ?? false
+    }
+}

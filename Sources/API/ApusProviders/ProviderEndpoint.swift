@@ -1,0 +1,104 @@
+import Apus
+import ApusHTTP
+import ApusModelWire
+import ApusModels
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// The URL and API key of a model provider, and the exchange that all providers share.
+struct ProviderEndpoint: Sendable {
+    let url: String
+    let apiKey: String?
+
+    /// - Parameters:
+    ///   - variables: The start of the environment variables that supply a missing URL and key.
+    ///   - path: Returns the API's path below a base path that has no trailing slash.
+    init(
+        baseURL: String?, apiKey: String?, variables: String, defaultURL: String,
+        environment: [String: String] = ProcessInfo.processInfo.environment, path: (String) -> String
+    ) {
+        func trimmed(_ text: String?) -> String? {
+            let scalars = text?.unicodeScalars.filter { !$0.properties.isWhitespace }
+            return scalars.flatMap { $0.isEmpty ? nil : String($0) }
+        }
+        // The environment's key is meant for the environment's server, not for one that the caller names.
+        let environmentKey = trimmed(baseURL) == nil ? environment[variables + "_API_KEY"] : nil
+        self.apiKey = trimmed(apiKey) ?? trimmed(environmentKey)
+        let base = trimmed(baseURL) ?? trimmed(environment[variables + "_BASE_URL"]) ?? defaultURL
+        guard var components = URLComponents(string: base), components.host != nil else {
+            // The first call reports the invalid URL.
+            url = base
+            return
+        }
+        while components.percentEncodedPath.hasSuffix("/") { components.percentEncodedPath.removeLast() }
+        components.percentEncodedPath = path(components.percentEncodedPath)
+        url = components.string ?? base
+    }
+
+    /// Sends exactly one request, and decodes its stream.
+    func respond(
+        body: RawJSON, headers: [String: String], idleTimeout: Duration?, decoder: some ResponseDecoder,
+        onDelta: ModelDeltaHandler
+    ) async throws -> ModelResponse {
+        var call = HTTPCall("POST", url, headers: headers, body: body.bytes, timeout: nil)
+        call.headers["Content-Type"] = "application/json"
+        call.headers["Accept"] = "text/event-stream"
+        // A compressing proxy holds tokens back until it has a full block.
+        call.headers["Accept-Encoding"] = "identity"
+        call.idleTimeout = idleTimeout
+        call.answerBytesMax = 16 << 20
+        // Each attempt is a new generation that the provider bills, so it must never be resent silently.
+        call.sendsIdempotencyKey = false
+        let stream = try await open(call)
+        var decoder = decoder
+        var events = stream.events.makeAsyncIterator()
+        while !decoder.hasEnded {
+            let event: ServerSentEvent?
+            do { event = try await events.next(isolation: #isolation) } catch let error as HTTPCallError {
+                // After the finish reason only the usage is missing, which is not worth a second generation.
+                guard let response = try? decoder.response() else { throw Self.translated(error) }
+                return response
+            } catch { throw Self.translated(error) }
+            guard let event else { break }
+            let deltas = try decoder.consume(event)
+            for delta in deltas.isEmpty ? [.keepAlive] : deltas { try await onDelta(delta) }
+        }
+        stream.discardRemainder()
+        return try decoder.response()
+    }
+
+    private func open(_ call: HTTPCall) async throws -> HTTPStream {
+        do {
+            let stream = try await HTTP.stream(call)
+            let type = stream.header("Content-Type")?.lowercased() ?? ""
+            guard type.hasPrefix("application/json") || type.hasPrefix("text/html") else { return stream }
+            let answer = try await stream.collect()
+            let json = RawJSON(bytes: answer.body).map { $0.elements?.first ?? $0 }
+            guard json?["error"] == nil else { throw ModelError(body: answer.body, status: nil) }
+            throw ModelError(
+                .invalidResponse, "expected an event stream but received \(type); check the base URL",
+                retryAdvice: .never)
+        } catch { throw Self.translated(error) }
+    }
+
+    private static func translated(_ error: any Error) -> any Error {
+        switch error {
+        case let error as HTTPStatusError:
+            let answer = error.answer
+            var failure = ModelError(
+                body: answer.body, status: answer.status, retryAfter: answer.retryAfter, header: answer.header
+            )
+            if answer.status == 404 || answer.body.isEmpty { failure.message += " (POST \(error.url))" }
+            return failure
+        case HTTPCallError.unreachable: return ModelError(.unreachable, "\(error)")
+        case HTTPCallError.timedOut: return ModelError(.interrupted, "the provider stopped sending")
+        case is HTTPCallError: return ModelError(.interrupted, "\(error)")
+        case is Unretryable: return ModelError(.invalidRequest, "\(error)")
+        default: return error
+        }
+    }
+}

@@ -1,0 +1,163 @@
+import ApusEventStream
+import ApusModelWire
+import ApusModels
+import Testing
+
+private func decode(
+    _ events: [String], with decoder: some ResponseDecoder
+) throws(ModelError) -> (response: ModelResponse, deltas: [ModelDelta]) {
+    var (decoder, deltas) = (decoder, [ModelDelta]())
+    for data in events { deltas += try decoder.consume(ServerSentEvent(data: data)) }
+    return (try decoder.response(), deltas)
+}
+
+private func summary(_ response: ModelResponse) -> [String] {
+    response.message.toolCalls.map { "\($0.id) \($0.name) \($0.arguments)\($0.isTruncated ? " cut" : "")" }
+}
+
+@Suite("OpenAI streams")
+struct OpenAIDecoderTests {
+    private func chunks(_ deltas: [String], finish: String = "stop") -> [String] {
+        deltas.map { #"{"choices":[{"delta":\#($0),"finish_reason":null}],"usage":null}"# }
+            + [#"{"choices":[{"finish_reason":"\#(finish)"}]}"#]
+    }
+
+    private func calls(_ pieces: String..., finish: String = "stop") throws -> ModelResponse {
+        try decode(chunks(pieces.map { #"{"tool_calls":[\#($0)]}"# }, finish: finish), with: OpenAIDecoder())
+            .response
+    }
+
+    private func echoed(_ response: ModelResponse) -> String {
+        let writer = OpenAIRequest(model: "m", outputLimitName: "max_tokens")
+        return writer.body(of: ModelRequest(messages: [response.message]))["messages"]?.description ?? ""
+    }
+
+    @Test("Text, reasoning under either name, split surrogate pairs and trailing usage are decoded")
+    func text() throws {
+        let deltas = [
+            #"{"role":"assistant","content":null}"#, #"{"reasoning":"a","reasoning_content":"a"}"#,
+            #"{"reasoning":"b"}"#, #"{"content":"x\n\ud83d"}"#, #"{"content":"\ude00\\u"}"#,
+        ]
+        let usage = #"{"prompt_tokens":9,"completion_tokens":4,"prompt_tokens_details":{"cached_tokens":5}}"#
+        let events = chunks(deltas) + [#"{"choices":[],"usage":\#(usage)}"#, "[DONE]"]
+        let (response, seen) = try decode(events, with: OpenAIDecoder())
+        let expected = TokenUsage(inputTokens: 9, outputTokens: 4, cachedInputTokens: 5)
+        #expect(seen == [.reasoning("a"), .reasoning("b"), .text("x\n"), .text("😀\\u"), .usage(expected)])
+        #expect(response.message.text == "x\n😀\\u")
+        #expect(response.usage == expected)
+    }
+
+    @Test("Interleaved calls are assembled by index")
+    func interleaved() throws {
+        let response = try calls(
+            #"{"index":0,"id":"a","function":{"name":"f","arguments":"{"}}"#,
+            #"{"index":1,"id":"b","function":{"name":"g"}}"#,
+            #"{"index":0,"id":"","function":{"name":"f","arguments":"\"x\":1}"}}"#, finish: "tool_calls")
+        #expect(summary(response) == [#"a f {"x":1}"#, "b g {}"])
+    }
+
+    @Test("Calls that share an index or an ID, or have neither, stay separate")
+    func ambiguousCalls() throws {
+        let function = #""function":{"name":"f","arguments":"{}"}"#
+        let ollama = try calls(#"{"index":0,"id":"a",\#(function)}"#, #"{"index":0,"id":"b",\#(function)}"#)
+        #expect(summary(ollama) == ["a f {}", "b f {}"])
+        let gemini = try calls(#"{"id":"",\#(function)}"#, #"{"function":{"name":"f","arguments":{"x":1}}}"#)
+        #expect(summary(gemini) == ["call_0 f {}", #"call_1 f {"x":1}"#])
+        #expect(gemini.finishReason == .toolCalls)
+        let repeated = try calls(#"{"index":0,"id":"a",\#(function)}"#, #"{"index":1,"id":"a",\#(function)}"#)
+        #expect(summary(repeated) == ["a f {}", "a_1 f {}"])
+    }
+
+    @Test("Unknown fields of calls and messages are sent back byte for byte")
+    func unknownFields() throws {
+        let signature = #""extra_content":{"google": {"thought_signature":"a\/\u003d"},"n":1.50}"#
+        let deltas = [
+            #"{"reasoning_content":"why","reasoning_details":[{"z":1e0}]}"#, #"{"reasoning_details":[2]}"#,
+            #"{"tool_calls":[{"id":"a","function":{"name":"f","arguments":"{ }"}}]}"#,
+            #"{"tool_calls":[{"index":0,\#(signature)}]}"#,
+        ]
+        let expected = """
+            [{"role":"assistant","content":null,"tool_calls":[{"id":"a","type":"function",\
+            "function":{"name":"f","arguments":"{ }"},\(signature)}],"reasoning_content":"why",\
+            "reasoning_details":[{"z":1e0},2]}]
+            """
+        #expect(echoed(try decode(chunks(deltas), with: OpenAIDecoder()).response) == expected)
+    }
+
+    @Test("A call that the output limit cut is marked, and is sent back with valid arguments")
+    func truncated() throws {
+        let response = try calls(
+            #"{"index":0,"id":"a","function":{"name":"f","arguments":"{}"}}"#,
+            #"{"index":1,"id":"b","function":{"name":"f","arguments":"{\"cit"}}"#, finish: "length")
+        #expect(summary(response) == ["a f {}", #"b f {"cit cut"#])
+        #expect(!echoed(response).contains("cit"))
+    }
+
+    @Test("Errors under status 200 and incomplete streams fail the attempt")
+    func failures() {
+        let cases: [([String], ModelError.Code)] = [
+            ([#"{"error":{"message":"oops","type":"server_error"}}"#], .unavailable),
+            ([#"[{"error":{"code":429,"message":"slow down"}}]"#], .rateLimited),
+            ([#"{"choices":[{"delta":{"content":"a"}}]}"#, "[DONE]"], .interrupted),
+            (["{"], .invalidResponse), (chunks([], finish: "error"), .unavailable),
+            (chunks([#"{"tool_calls":[{"index":0,"function":{"arguments":"{}"}}]}"#]), .invalidResponse),
+        ]
+        for (events, code) in cases {
+            let error = #expect(throws: ModelError.self) { try decode(events, with: OpenAIDecoder()) }
+            #expect(error?.code == code, "\(events)")
+        }
+    }
+}
+
+@Suite("Anthropic streams")
+struct AnthropicDecoderTests {
+    private func block(_ index: Int, _ start: String, _ deltas: String...) -> [String] {
+        [#"{"type":"content_block_start","index":\#(index),"content_block":\#(start)}"#]
+            + deltas.map { #"{"type":"content_block_delta","index":\#(index),"delta":\#($0)}"# }
+    }
+
+    private func message(_ blocks: [[String]], stop: String) throws -> ModelResponse {
+        let usage = #"{"input_tokens":1,"cache_creation_input_tokens":2,"cache_read_input_tokens":4}"#
+        let head = [#"{"type":"message_start","message":{"usage":\#(usage)}}"#, #"{"type":"future"}"#]
+        let end = #"{"type":"message_delta","delta":{"stop_reason":"\#(stop)"},"usage":{"output_tokens":8}}"#
+        return try decode(head + blocks.joined() + [end], with: AnthropicDecoder()).response
+    }
+
+    @Test("All blocks are sent back unchanged and in order, and cached tokens count as input")
+    func roundTrip() throws {
+        let redacted = #"{"data": "x\u002b","type":"redacted_thinking"}"#
+        let blocks = [
+            block(0, #"{"type":"thinking","thinking":""}"#, #"{"signature":"a\/"}"#, #"{"signature":"b"}"#),
+            block(1, redacted),
+            block(2, #"{"type":"text","text":"A"}"#, #"{"text":"B"}"#, #"{"citation":{"n":1.0}}"#),
+            block(3, #"{"type":"server_tool_use","input":{}}"#, #"{"partial_json":"{\"q\": 1}"}"#),
+            block(4, #"{"type":"tool_use","id":"t","name":"f","caller":{"type":"direct"}}"#),
+        ]
+        let response = try message(blocks, stop: "tool_use")
+        #expect(response.usage == TokenUsage(inputTokens: 7, outputTokens: 8, cachedInputTokens: 4))
+        let writer = AnthropicRequest(model: "m", defaultOutputTokensMax: 1)
+        let expected = """
+            [{"role":"assistant","content":[{"type":"thinking","thinking":"","signature":"a\\/b"},\(redacted),\
+            {"type":"text","text":"AB","citations":[{"n":1.0}]},{"type":"server_tool_use","input":{"q": 1}},\
+            {"type":"tool_use","id":"t","name":"f","input":{},"caller":{"type":"direct"}}]}]
+            """
+        #expect(
+            writer.body(of: ModelRequest(messages: [response.message]))["messages"]?.description == expected)
+    }
+
+    @Test("A call that max_tokens cut before its first piece is marked")
+    func truncated() throws {
+        let call = block(0, #"{"type":"tool_use","id":"t","name":"f","input":{}}"#)
+        #expect(summary(try message([call], stop: "max_tokens")) == ["t f {} cut"])
+        #expect(summary(try message([call], stop: "tool_use")) == ["t f {}"])
+    }
+
+    @Test("Stop reasons are mapped, including future ones")
+    func stopReasons() throws {
+        let reasons = ["end_turn", "refusal", "model_context_window_exceeded", "future"]
+        #expect(
+            try reasons.map { try message([], stop: $0).finishReason } == [
+                .stop, .contentFilter, .length, .other,
+            ])
+    }
+}

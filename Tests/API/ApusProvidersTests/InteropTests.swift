@@ -1,0 +1,82 @@
+import ApusProviders
+import Foundation
+import PythonPrograms
+import ScriptedModelServer
+import StubHTTPServer
+import Synchronization
+import Testing
+
+@Suite("Other people's software", .timeLimit(.minutes(10)))
+struct InteropTests {
+    @Test("The official OpenAI and Anthropic clients accept the scripted server")
+    func officialClients() async throws {
+        try await withScriptedServer(comparesBytes: false) { server in
+            try await PythonProgram("model_clients.py", server.url).finish()
+            #expect(server.requestCount == 7)
+        }
+    }
+
+    @Test("The MCP client uses the tools of the official server, with and without a session")
+    func mcpServer() async throws {
+        let server = try PythonProgram("mcp_tool_server.py")
+        let url = "http://127.0.0.1:\(try await server.readLine())"
+        for path in ["/mcp", "/legacy"] {
+            let client = MCPClient(url + path)
+            let tools = try await client.listTools()
+            try #require(tools.map(\.name) == ["weather.get", "refund"])
+            #expect(tools.map(\.isReadOnly) == [true, false])
+            #expect(
+                MCPTool.definitions(of: tools, prefix: "a_").map(\.name) == ["a_weather_get", "a_refund"])
+            for city in ["Rome", " Zürich\n"] {
+                let weather = try await client.call(tools[0], arguments: ["city": .string(city)])
+                #expect(weather.text == "sunny in \(city)")
+            }
+            let refund = try await client.call(tools[1], arguments: ["cents": 5])
+            #expect(refund.structuredContent?["result"] == 5)
+            #expect(!refund.isError)
+            let rejected = try await client.call(tools[1], arguments: ["cents": 500])
+            #expect(rejected.isError && rejected.text.contains("too large"))
+            #expect(try await client.call(tools[1], arguments: ["cents": "many"]).isError)
+        }
+        try await server.finish()
+    }
+}
+
+@Suite("MCP sessions", .timeLimit(.minutes(2)))
+struct MCPSessionTests {
+    @Test("The client reads all pages, and starts a new session when the server has forgotten the old one")
+    func expiredSession() async throws {
+        let methods = Mutex<[String]>([])
+        let server = try await StubHTTPServer { request, response in
+            let message = RawJSON(bytes: request.body) ?? .null
+            let method = message["method"]?.string ?? ""
+            let sessions = methods.withLock { methods in
+                methods.append(method)
+                return methods.count { $0 == "initialize" }
+            }
+            var result: RawJSON = ["protocolVersion": "2025-06-18"]
+            switch (method, request.headers["mcp-session-id"]) {
+            case ("initialize", nil): break
+            case (_, nil): return try await response.send(400)
+            case ("notifications/initialized", _): return try await response.send(202)
+            case ("tools/list", _):
+                let isFirst = message["params"]?["cursor"] == nil
+                let tool: RawJSON = ["name": .string(isFirst ? "a.b" : "a/b")]
+                result = ["tools": .array([tool]), "nextCursor": isFirst ? .string("2") : nil]
+            case (_, "1"): return try await response.send(404)
+            default:
+                result = ["content": .array([["type": "image", "mimeType": "image/png", "data": "AA=="]])]
+            }
+            let reply: RawJSON = ["id": message["id"], "result": result]
+            try await response.send(headers: ["Mcp-Session-Id": "\(sessions)"], body: reply.bytes)
+        }
+        let client = MCPClient(server.url)
+        let tools = try await client.listTools()
+        try #require(MCPTool.definitions(of: tools).map(\.name) == ["a_b", "a_b_2"])
+        #expect(try await client.call(tools[0], arguments: [:]).text == "[image: image/png]")
+        let handshake = ["server/discover", "initialize", "notifications/initialized"]
+        let first = handshake + ["tools/list", "tools/list", "tools/call"]
+        #expect(methods.withLock { $0 } == first + handshake + ["tools/call"])
+        await server.stop()
+    }
+}

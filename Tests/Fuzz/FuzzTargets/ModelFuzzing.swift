@@ -1,0 +1,93 @@
+import ApusEventStream
+import ApusModelWire
+import ApusModels
+
+extension FuzzTarget {
+    static let eventStream = FuzzTarget(
+        "EventStream",
+        corpus: [Array("\u{FEFF}event: a\r\nid: 1\r\ndata: b\rdata\n\n: c\n\ndata: d\n\n".utf8)]
+    ) { bytes in
+        var whole = EventStreamParser(eventBytesMax: 1 << 20)
+        var split = whole
+        let events = try? whole.parse(bytes)
+        return events == (try? bytes.flatMap { try split.parse([$0]) }) ? nil : "chunking changes the events"
+    }
+
+    static let openAIStream = modelStream(
+        "OpenAIStream", OpenAIDecoder(),
+        corpus: [
+            [
+                #"{"choices":[{"delta":{"reasoning":"r","content":"a\ud83d","x":[1]}}]}"#,
+                #"{"choices":[{"delta":{"content":"\ude00","x":[2]},"finish_reason":"stop"}]}"#,
+            ],
+            [
+                #"{"choices":[{"delta":{"tool_calls":[{"index":0,"id":"a","function":{"name":"f"},"x":1}]}}]}"#,
+                #"{"choices":[{"delta":{"tool_calls":[{"function":{"arguments":"{}"}}]}}]}"#,
+                #"{"choices":[{"finish_reason":"length"}],"usage":{"prompt_tokens":9223372036854775807}}"#,
+            ],
+            [#"[{"error":{"code":429,"message":"m"}}]"#],
+        ], write: { OpenAIRequest(model: "m", outputLimitName: "max_tokens").body(of: $0) })
+
+    static let anthropicStream = modelStream(
+        "AnthropicStream", AnthropicDecoder(),
+        corpus: [
+            (#"{"type":"text","text":"a"}"#, #"{"text":"\ud83d\n","citation":{}}"#),
+            (#"{"type":"thinking"}"#, #"{"thinking":"t","signature":"\u003d"}"#),
+            (#"{"type":"tool_use","id":"a","name":"f"}"#, #"{"partial_json":"{}"}"#),
+        ].map { start, delta in
+            [
+                #"{"type":"content_block_start","index":0,"content_block":\#(start)}"#,
+                #"{"type":"content_block_delta","index":0,"delta":\#(delta)}"#,
+                #"{"type":"message_delta","delta":{"stop_reason":"x"},"usage":{"input_tokens":-1}}"#,
+            ]
+        }, write: { AnthropicRequest(model: "m", defaultOutputTokensMax: 1).body(of: $0) })
+
+    static let toolArguments = FuzzTarget(
+        "ToolArguments", corpus: [#"{"value":[1,-2]}"#, "```json\n[3]\n```"].map { Array($0.utf8) }
+    ) { bytes in
+        guard let numbers = try? numbersSchema.decode(String(decoding: bytes, as: UTF8.self)) else {
+            return nil
+        }
+        return (try? numbersSchema.decode("\(numbers)")) == numbers ? nil : "the value does not round-trip"
+    }
+
+    private static let numbersSchema = TypedSchema([Int].self)
+
+    /// Each line of the input is the data of one event.
+    private static func modelStream(
+        _ name: String, _ fresh: some ResponseDecoder, corpus: [[String]],
+        write: @escaping @Sendable (ModelRequest) -> RawJSON
+    ) -> FuzzTarget {
+        let fresh: any ResponseDecoder = fresh
+        return FuzzTarget(name, corpus: corpus.map { Array($0.joined(separator: "\n").utf8) }) { bytes in
+            var decoder = fresh
+            // Skipping a rejected event lets a mutation reach the events after it.
+            let deltas = bytes.split(separator: 0x0A).flatMap { line -> [ModelDelta] in
+                var next = decoder
+                let event = ServerSentEvent(data: String(decoding: line, as: UTF8.self))
+                guard let deltas = try? next.consume(event) else { return [] }
+                decoder = next
+                return deltas
+            }
+            guard let response = try? decoder.response() else { return nil }
+            var (text, started) = ("", Set<String>())
+            for delta in deltas {
+                switch delta {
+                case .text(let piece): text += piece
+                case .toolCallStart(let id, _) where !started.insert(id).inserted: return "\(id) starts twice"
+                case .toolCallArguments(let id, _) where !started.contains(id): return "\(id) has not started"
+                default: break
+                }
+            }
+            guard text == response.message.text else { return "the deltas differ from the text" }
+            guard started.sorted() == response.message.toolCalls.map(\.id).sorted() else {
+                return "the started calls differ from the message's calls"
+            }
+            guard (response.usage + response.usage).totalTokens >= 0 else { return "the usage is negative" }
+            let body = write(ModelRequest(messages: [response.message]))
+            // Unknown fields can nest as deeply as the scanner allows before they are wrapped.
+            let isShallow = bytes.count { $0 == UInt8(ascii: "[") || $0 == UInt8(ascii: "{") } < 50
+            return isShallow && RawJSON(bytes: body.bytes) == nil ? "the next request is not valid JSON" : nil
+        }
+    }
+}

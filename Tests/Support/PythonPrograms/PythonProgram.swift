@@ -1,0 +1,65 @@
+import Foundation
+
+/// A running program from `Tests/Interop`, in the environment that `Scripts/python-env` creates.
+public final class PythonProgram: Sendable {
+    /// A program that exited with an error. Its standard error is in the test's output.
+    public struct Failure: Error, CustomStringConvertible {
+        public let description: String
+    }
+
+    private let name: String
+    private let process = Process()
+    private let input = Pipe()
+    private let output = Pipe()
+
+    /// Starts a program, such as `model_clients.py`.
+    public init(_ name: String, _ arguments: String...) throws {
+        self.name = name
+        let root = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../..").standardized
+        process.executableURL = URL(fileURLWithPath: "/bin/sh")
+        process.arguments =
+            ["-c", #"python=$(Scripts/python-env) && exec "$python" -B "$@""#, "sh", "Tests/Interop/\(name)"]
+            + arguments
+        process.currentDirectoryURL = root
+        process.standardInput = input
+        process.standardOutput = output
+        try process.run()
+    }
+
+    deinit {
+        if process.isRunning { process.terminate() }
+    }
+
+    /// Returns the next line of the program's standard output.
+    public func readLine() async throws -> String {
+        let line: [UInt8]? = await blocking { [output] in
+            var line: [UInt8] = []
+            while let byte = try? output.fileHandleForReading.read(upToCount: 1)?.first {
+                if byte == UInt8(ascii: "\n") { return line }
+                line.append(byte)
+            }
+            return nil
+        }
+        guard let line else { throw Failure(description: "\(name) ended without printing a line") }
+        return String(decoding: line, as: UTF8.self)
+    }
+
+    /// Closes the program's standard input, waits for it to exit, and returns the rest of its output.
+    @discardableResult
+    public func finish() async throws -> String {
+        try input.fileHandleForWriting.close()
+        let rest = await blocking { [output] in try? output.fileHandleForReading.readToEnd() }
+        while process.isRunning { try await Task.sleep(for: .milliseconds(10)) }
+        guard process.terminationStatus == 0 else {
+            throw Failure(description: "\(name) exited with status \(process.terminationStatus)")
+        }
+        return String(decoding: rest ?? Data(), as: UTF8.self)
+    }
+
+    /// Runs blocking work outside the cooperative thread pool, which a server in the test may need.
+    private func blocking<Value: Sendable>(_ work: @escaping @Sendable () -> Value) async -> Value {
+        await withCheckedContinuation { continuation in
+            Thread.detachNewThread { continuation.resume(returning: work()) }
+        }
+    }
+}

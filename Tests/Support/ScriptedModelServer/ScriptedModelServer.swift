@@ -1,0 +1,202 @@
+import ApusModels
+import Foundation
+import StubHTTPServer
+import Synchronization
+
+/// A model server that speaks OpenAI chat completions and Anthropic messages, and rejects malformed
+/// conversations as the real APIs do.
+public final class ScriptedModelServer: Sendable {
+    public struct Configuration: Sendable {
+        /// The key that requests must carry, or `nil` to accept any.
+        public var apiKey: String?
+        /// The pause before each piece of a reply that sets none.
+        public var delayMs = 0
+        /// The largest accepted request. Four bytes count as one token.
+        public var contextTokensMax = Int.max
+        /// Whether signatures must be returned byte for byte instead of as equal JSON strings.
+        public var comparesSignatureBytes = true
+        /// Supplies the content of replies. It may also return a fault.
+        public var responder: @Sendable (Conversation) -> ScriptedReply = KeywordResponder.reply
+
+        public init() {}
+    }
+
+    /// A request to a model route.
+    public struct Request: Codable, Sendable {
+        /// `openai` or `anthropic`.
+        public var api: String
+        public var headers: [String: String]
+        public var body: String
+        /// The reason that the request was invalid. Scripted failures have none.
+        public var rejection: String?
+        /// The usage that a complete response reports.
+        public var usage = TokenUsage()
+    }
+
+    private let http: StubHTTPServer
+    private let routes: ScriptedRoutes
+
+    /// Starts a server whose replies come from `responder`, unless a reply is queued.
+    public static func start(
+        host: String = "127.0.0.1", port: Int = 0, configuration: Configuration = Configuration(),
+        responder: (@Sendable (Conversation) -> ScriptedReply)? = nil
+    ) async throws -> ScriptedModelServer {
+        var configuration = configuration
+        configuration.responder = responder ?? configuration.responder
+        let routes = ScriptedRoutes(configuration)
+        let http = try await StubHTTPServer(host: host, port: port) { try await routes.handle($0, $1) }
+        return ScriptedModelServer(http: http, routes: routes)
+    }
+
+    private init(http: StubHTTPServer, routes: ScriptedRoutes) { (self.http, self.routes) = (http, routes) }
+
+    public var port: Int { http.port }
+
+    /// The base URL for both protocols.
+    public var url: String { http.url }
+
+    /// Queues replies for the next valid requests.
+    public func enqueue(_ replies: ScriptedReply...) { routes.state.withLock { $0.queue += replies } }
+
+    /// The number of requests to the model routes, including invalid ones.
+    public var requestCount: Int { routes.state.withLock(\.count) }
+
+    /// The most recent requests, up to 1,000.
+    public var requests: [Request] { routes.state.withLock(\.recent) }
+
+    /// The reasons for the most recent rejections of invalid requests, up to 1,000.
+    public var rejections: [String] { routes.state.withLock(\.rejections) }
+
+    public func stop() async { await http.stop() }
+}
+
+private final class ScriptedRoutes: Sendable {
+    struct State: Encodable {
+        var count = 0
+        var recent: [ScriptedModelServer.Request] = []
+        var rejections: [String] = []
+        var queue: [ScriptedReply] = []
+    }
+
+    private static let recordsMax = 1_000
+    private static let jsonHeaders = ["Content-Type": "application/json"]
+    let state = Mutex(State())
+    private let configuration: ScriptedModelServer.Configuration
+
+    init(_ configuration: ScriptedModelServer.Configuration) { self.configuration = configuration }
+
+    func handle(_ request: StubRequest, _ response: StubResponse) async throws {
+        let signer = Signer(comparesBytes: configuration.comparesSignatureBytes)
+        switch (request.method, request.target.prefix { $0 != "?" }) {
+        case ("POST", "/v1/chat/completions"):
+            try await serve(request, response, OpenAIDialect(signer: signer))
+        case ("POST", "/v1/messages"): try await serve(request, response, AnthropicDialect(signer: signer))
+        case ("GET", "/_requests"):
+            let body = try JSONEncoder().encode(state.withLock { $0 })
+            try await response.send(headers: Self.jsonHeaders, body: Array(body))
+        case ("DELETE", "/_requests"):
+            state.withLock { $0 = State() }
+            try await response.send()
+        case ("POST", "/_script"):
+            guard let reply = try? JSONDecoder().decode(ScriptedReply.self, from: Data(request.body)) else {
+                return try await response.send(400, body: Array("the body is not a valid reply\n".utf8))
+            }
+            state.withLock { $0.queue.append(reply) }
+            try await response.send()
+        default: try await response.send(404)
+        }
+    }
+
+    private func serve<Dialect: ModelDialect>(
+        _ request: StubRequest, _ response: StubResponse, _ dialect: Dialect
+    ) async throws {
+        let body = RawJSON(bytes: request.body) ?? .null
+        let number = state.withLock { state in
+            state.count += 1
+            return state.count
+        }
+        var record = ScriptedModelServer.Request(
+            api: Dialect.name, headers: request.headers, body: String(decoding: request.body, as: UTF8.self))
+        let conversation: Conversation
+        do { conversation = try validate(body, of: request, dialect) } catch {
+            record.rejection = error.message
+            remember(record)
+            return try await response.send(
+                error.status, headers: Self.jsonHeaders, body: dialect.error(error).bytes)
+        }
+        let reply = nextReply(to: conversation)
+        let generation = Generation(
+            id: "\(conversation.messageCount)_\(number)", model: body["model"] ?? "", reply: reply,
+            inputTokens: request.body.count / 4)
+        record.usage = TokenUsage(inputTokens: generation.inputTokens, outputTokens: generation.outputTokens)
+        remember(record)
+        let headers = Self.jsonHeaders.merging(reply.headers ?? [:]) { $1 }
+        if let status = reply.status {
+            let error = dialect.error(
+                Rejection(message: "scripted failure", status: status, code: reply.errorCode))
+            try await response.send(status, headers: headers, body: error.bytes)
+        } else if body["stream"] == true {
+            try await stream(dialect.events(generation, for: body), reply, dialect.errorEvent, to: response)
+        } else {
+            try await response.send(headers: headers, body: dialect.document(generation).bytes)
+        }
+    }
+
+    private func validate(
+        _ body: RawJSON, of request: StubRequest, _ dialect: some ModelDialect
+    ) throws(Rejection) -> Conversation {
+        if let key = configuration.apiKey, dialect.apiKey(of: request) != key {
+            throw Rejection(message: "invalid API key", status: 401)
+        }
+        try require(body["model"]?.string != nil, "the body must be a JSON object with a model")
+        let (tokens, limit) = (request.body.count / 4, configuration.contextTokensMax)
+        guard tokens <= limit else { throw dialect.contextRejection(tokens: tokens, limit: limit) }
+        return try dialect.validate(body, of: request)
+    }
+
+    private func nextReply(to conversation: Conversation) -> ScriptedReply {
+        guard var reply = state.withLock({ $0.queue.isEmpty ? nil : $0.queue.removeFirst() }) else {
+            return configuration.responder(conversation)
+        }
+        if reply.text == nil, reply.reasoning == nil, reply.calls == nil {
+            let content = configuration.responder(conversation)
+            (reply.text, reply.reasoning, reply.calls) = (content.text, content.reasoning, content.calls)
+        }
+        return reply
+    }
+
+    private func remember(_ request: ScriptedModelServer.Request) {
+        state.withLock { state in
+            state.recent = state.recent.suffix(Self.recordsMax - 1) + [request]
+            if let reason = request.rejection {
+                state.rejections = state.rejections.suffix(Self.recordsMax - 1) + [reason]
+            }
+        }
+    }
+
+    private func stream(
+        _ events: [StreamEvent], _ reply: ScriptedReply, _ errorEvent: StreamEvent, to response: StubResponse
+    ) async throws {
+        try await response.start(headers: ["Content-Type": "text/event-stream"])
+        let delayMs = reply.delayMs ?? configuration.delayMs
+        var pieces = 0
+        for event in events {
+            if let fault = reply.fault, event.isFinish || event.isContent && pieces >= reply.afterPieces ?? 0
+            {
+                switch fault {
+                case .cut: return try await response.cut()
+                case .stall: return try await response.stall()
+                case .error: try await response.write(errorEvent.bytes)
+                case .end: break
+                }
+                break
+            }
+            if event.isContent {
+                pieces += 1
+                if delayMs > 0 { try await Task.sleep(for: .milliseconds(delayMs)) }
+            }
+            try await response.write(event.bytes)
+        }
+        try await response.end()
+    }
+}
