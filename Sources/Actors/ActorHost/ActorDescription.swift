@@ -16,7 +16,7 @@ enum ActorDescription {
             actor.address, createdAt: actor.createdAt, state: actor.instance.encodedState, input: actor.input,
             run: actor.run.record, parking: actor.parking, queues: actor.mailbox.counts,
             undelivered: actor.undelivered(), schedules: actor.schedules, isAwake: !actor.isParked,
-            next: actor.nextEvent)
+            next: actor.run.nextEvent)
     }
 
     /// - Parameter parking: why this node does not run the actor's code, if its record does not say so.

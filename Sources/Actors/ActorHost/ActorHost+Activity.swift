@@ -56,7 +56,7 @@ extension Shard {
         activity.isBusy =
             busy != nil || isDue || isStarting || partitions.hasUnprocessedWork
             || partitions.values.contains(where: \.dispatcher.isBusy)
-        activity.effect = actors.lazy.flatMap(\.code.steps.values).first(where: \.isRunning)?
+        activity.effect = actors.lazy.flatMap(\.run.runningSteps).first?
             .describe(isTurn: false)
         activity.attempts = actors.reduce(0) { $0 + $1.run.attempts }
         activity.hasMail = !courier.busy.isEmpty
@@ -69,6 +69,6 @@ extension LiveActor {
     /// Whether it waits, or effects of its steps run, and nothing else goes on.
     fileprivate var isAtRest: Bool {
         lifecycle.isActive && turn == nil && slot.queue.afterTurn.isEmpty && actions.isEmpty
-            && (isRunEnded || run.isAtRest)
+            && (run.isStopped || run.isAtRest)
     }
 }

@@ -103,8 +103,7 @@ extension LiveActor {
         }
         if entry.repeatsWakeHook { performWakeHook() }
         guard entry.resumesRun, lifecycle.isActive, run.record.status == .stalled else { return }
-        run.resume(at: now)
-        goOn([]) {}
+        run.resumeAfterUpgrade()
     }
 }
 

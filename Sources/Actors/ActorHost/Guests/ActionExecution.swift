@@ -43,7 +43,7 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
 
     private var owner: any ActionOwner { action.stream == nil ? actor.parts.actions : actor.parts.streaming }
 
-    func cancel() { task.map(actor.shard.cancel) }
+    func cancel() { actor.cancel(task) }
 
     func giveUp() { actor.giveUp(self) }
 
@@ -109,7 +109,7 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
 
     // MARK: Guest
 
-    var culprit: LiveActor { actor }
+    var culprit: any Guest { actor }
 
     func enqueue(_ job: consuming ExecutorJob) { actor.shard.executor.enqueue(UnownedJob(job), of: self) }
 

@@ -4,8 +4,8 @@
 /// Its tasks have it as their executor, so a shard knows of each piece of work whose code it is, also in
 /// task groups and after awaits.
 protocol Guest: TaskExecutor {
-    /// Whose code it is.
-    var culprit: LiveActor { get }
+    /// The actor whose code it is.
+    var culprit: any Guest { get }
     /// For people: which code of which actor it is.
     func describe(isTurn: Bool) -> String
     /// How long one piece of it may hold a thread before the actor is given up; nil: something else limits
@@ -49,8 +49,8 @@ struct GuestVisit {
     var isTurn = false
 
     /// Keeps the actor alive until it is released, and the guest if that is another one.
-    func keep() -> (actor: Unmanaged<LiveActor>, other: Unmanaged<AnyObject>?) {
-        let actor = guest.culprit
+    func keep() -> (actor: Unmanaged<AnyObject>, other: Unmanaged<AnyObject>?) {
+        let actor: AnyObject = guest.culprit
         return (Unmanaged.passRetained(actor), guest === actor ? nil : Unmanaged.passRetained(guest))
     }
 }

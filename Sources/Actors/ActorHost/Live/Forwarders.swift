@@ -24,12 +24,10 @@ extension LiveActor {
     func fireSchedule(_ time: Timestamp) { parts.schedules.fireNext(at: time, self) }
     func endActions(_ error: ActorError) { parts.each { $0.stop(with: error, self) } }
     func undelivered() -> UndeliveredMessages { parts.outbox.undelivered(self) }
-    func expireMessages(in queues: [String]) { parts.queues.expire(in: queues, self) }
-    func staysOpen(_ message: TakenMessage) -> Bool { parts.queues.staysOpen(message, self) }
     func failureRecord(of error: any Error) -> FailureRecord { turns.failureRecord(of: error) }
     func publicError(_ error: any Error, of what: String) -> ActorError { turns.publicError(error, of: what) }
     func refuseEnded(_ request: ShardRequest) {
-        whenCommitted { request.reply(.failure(Self.runEndedError)) }
+        whenCommitted { request.reply(.failure(.runEnded)) }
     }
 
     static func checkSize(_ payload: [UInt8], _ what: String) throws(ActorError) {
@@ -64,20 +62,6 @@ extension LiveActor {
         return try parts.deduplication.recall(identity.identityInActor, self) == .known(.destroyed)
     }
 
-    func answer(_ requester: [UInt8]?, _ result: Result<ActorReply, ActorError>) -> [TurnOperation] {
-        parts.queues.answer(requester, result, self)
-    }
-
-    func putBack(_ message: TakenMessage, after visibility: Duration, delivery: UInt64) -> TurnOperation {
-        parts.queues.putBack(message, after: visibility, delivery: delivery, self)
-    }
-
-    func giveUp(
-        _ messages: [TakenMessage], _ error: any Error
-    ) -> (operations: [TurnOperation], tell: () -> Void) {
-        parts.queues.fail(messages, error, self)
-    }
-
     func receive(
         _ body: [UInt8], to queue: String, _ delivery: MessageDelivery, at place: MessagePlace
     ) throws(ActorError) -> Bool {
@@ -86,13 +70,5 @@ extension LiveActor {
 
     func takeBack(_ message: UndeliveredMessage, _ note: TurnOperation) {
         parts.outbox.takeBack(message, note, self)
-    }
-
-    func unschedule(_ steering: Steering, _ name: String, _ request: ShardRequest) {
-        let operations = parts.schedules.cancel(name)
-        guard !operations.isEmpty else { return answer(request, "schedule \"\(name)\" does not exist") }
-        let (memory, tell) = note(steering, request, "schedule \"\(name)\" was cancelled")
-        record(operations + memory, tell)
-        arm()
     }
 }

@@ -90,7 +90,7 @@ extension LiveActor {
 }
 
 extension LiveActor: Guest {
-    var culprit: LiveActor { self }
+    var culprit: any Guest { self }
 
     func enqueue(_ job: consuming ExecutorJob) { shard.executor.enqueue(UnownedJob(job), of: self) }
 
@@ -178,7 +178,7 @@ extension LiveActor: Guest {
 
     /// - Returns: whether the actor has reached the limit of strikes.
     private func countStrike(_ reason: String) -> Bool {
-        guard !admission.allows(.runs) else { return run.strike(reason, at: now) }
+        guard !admission.allows(.runs) else { return run.strike(reason) }
         shard.upgradeWaitlist.add(timerKey, address, until: .v2) { $0.strikes += 1 }
         return shard.upgradeWaitlist.actors[timerKey]?.strikes ?? 0 >= RunCore.strikesMax
     }
@@ -189,11 +189,11 @@ extension LiveActor: Guest {
     func comeAgain(_ departure: Lifecycle.Departure) {
         guard lifecycle.isActive else { return }
         lifecycle.leave(departure)
-        interruptSteps()
+        run.interruptSteps()
         run.comeAgain()
         recordWake()
         endActions(.moved)
-        closeRun()
+        run.close()
         whenCommitted { [self] in log.actors.unload(self) }
     }
 }

@@ -14,10 +14,8 @@ extension LiveActor {
     /// - Parameter tombstone: what is left of the last actor of this key.
     func create(by request: ActorRequest?, replacing tombstone: Tombstone?) throws {
         let time = now
-        if case .request(let request) = shard.caller, let parent = request.parent {
-            run.link(to: parent, isNew: true)
-        }
-        digestInput()
+        let parent: ParentLink? = if case .request(let request) = shard.caller { request.parent } else { nil }
+        run.create(parent: parent)
         instance = enter(.state) { kind.makeInstance(key: address.key, database: database) }
         let caller =
             if case .request(let request) = shard.caller { request.request.context } else {
@@ -59,11 +57,6 @@ extension LiveActor {
         }
     }
 
-    /// Makes the idempotency keys of a run that is about to start depend on its input.
-    func digestInput() {
-        if let input, shard.store.formatVersion >= .v3 { run.digest(input: input) }
-    }
-
     /// What a record that creates the actor begins with.
     /// - Returns: also the inherited entries that do not fit, for the following records.
     func creation(
@@ -90,22 +83,10 @@ extension LiveActor {
             shard.settings.rehearsal?(parking?.reason ?? lifecycle.rejection?.message)
             return arm()
         }
-        let crashed = commit.wake == .interrupted && !run.record.status.hasEnded
-        // A run that stalled in this process finds the same code (W7).
-        let isTried = run.record.status == .stalled && log.actors.stalled.contains(id)
-        if isTried || run.record.status == .paused { run.stay() }
-        if wakesLate, !run.isClosed, !run.record.status.hasEnded { beginCatchUp() }
-        // The migrations have a record of their own, because each record has a limit.
-        if !commit.isEmpty { record([]) {} }
-        if crashed {
-            run.isChanged = true
-            // The wake is durable before anything of the run happens (W13): what the run does may end the
-            // process.
-            record([]) { [self] in whenFree { if self.code.task == nil { self.startRun() } } }
+        run.wake(hasStalledHere: log.actors.stalled.contains(id)) {
+            if !isParked { parts.schedules.followZoneRules(self) }
+            performWakeHook()
         }
-        if !isParked { parts.schedules.followZoneRules(self) }
-        performWakeHook()
-        if run.record.status.hasEnded || run.isClosed { arm() } else if !crashed { startRun() }
     }
 
     func performWakeHook() {
@@ -127,7 +108,7 @@ extension LiveActor {
 
     /// Whether nothing happens but waiting.
     var isQuiet: Bool {
-        lifecycle.isActive && turn == nil && slot.queue.senders.isEmpty && (isRunEnded || run.isWaiting)
+        lifecycle.isActive && turn == nil && slot.queue.senders.isEmpty && (run.isStopped || run.isWaiting)
             && log.isCommitted && !parts.isBusy(at: now)
     }
 
@@ -162,7 +143,7 @@ extension LiveActor {
         guard !isParked else { return record([]) {} }
         if !run.record.status.hasEnded {
             describeRun()
-            interruptSteps()
+            run.interruptSteps()
         }
         recordWake(isLeaving: true)
     }
@@ -170,7 +151,7 @@ extension LiveActor {
     /// The epoch is over: the actor is what its last committed record says, which may be less than what is
     /// here, and belongs to whoever owns the partition next. Nothing more is recorded or told.
     func lose() {
-        closeRun()
+        run.close()
         parts.each { $0.epochEnded() }
         commit.removeAll()
         for call in calls.all { call.lose() }

@@ -26,8 +26,7 @@ extension LiveActor {
                 operations.append(
                     .put(.message, id: TurnOperation.itemID(message.number), message.encoded()))
             } else if let place = open[waiter.message] {
-                let entry = run.history.setRequester(identity.encoded, of: place.index, at: place.next)
-                operations.append(TurnOperation(entry))
+                operations.append(run.setRequester(identity.encoded, of: place.index, at: place.next))
             } else {
                 // It is completed, and its caller is told with the commit.
                 return true

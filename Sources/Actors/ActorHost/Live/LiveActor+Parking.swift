@@ -42,8 +42,8 @@ extension LiveActor {
     ///   - operations: what else belongs into the record.
     ///   - tell: called when it is committed.
     func park(_ parking: Parking, _ operations: [TurnOperation], _ tell: @escaping () -> Void) {
-        if code.task != nil { run.describe() }
-        interruptSteps()
+        if !run.tasks.isEmpty { run.describe() }
+        run.interruptSteps()
         if admission.allows(.runs) {
             run.park(parking)
         } else {
@@ -58,17 +58,9 @@ extension LiveActor {
         let refusal = ActorError.parked(address, parking)
         parkActions(refusal, mayTellCode: parking.cause == .byHand)
         whenCommitted { [self] in slot.queue.failSenders(refusal) }
-        if parking.cause == .byHand { closeRun() } else { desertRun() }
+        if parking.cause == .byHand { run.close() } else { run.desert() }
         // Code that blocks never ends, so nobody waits for it.
         whenCommitted { [self] in log.actors.unload(self) }
-    }
-
-    /// Leaves the run's code where it stands, for ever: code that has harmed the node must not even hear that
-    /// it is over. Its tasks stay in memory until the process ends.
-    private func desertRun() {
-        _ = run.close()
-        (code.steps, code.waits, code.forks) = ([:], [:], [:])
-        for call in calls.all { _ = call.end() }
     }
 
     private func parkActions(_ refusal: ActorError, mayTellCode: Bool) {

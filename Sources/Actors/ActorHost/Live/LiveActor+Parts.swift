@@ -73,26 +73,11 @@ extension LiveActor: QueueHost {
     var isQuarantined: Bool { run.record.parking?.cause == .quarantined }
     var waiterCount: Int { slot.queue.senders.count }
 
-    func isRunWaiting(on queue: String) -> Bool { firstWait(on: queue) != nil }
-
-    private func firstWait(on queue: String) -> RunCore.Ticket? {
-        run.waits.filter {
-            if case .message(let queues, _) = $1.goal { queues.contains(queue) } else { false }
-        }
-        .keys.min()
-    }
-
-    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
-        code.lead = Self.leadMax
-        if let ticket = firstWait(on: message.queue) { give([message], to: ticket) }
-        whenCommitted { [self] in
-            code.lead = 0
-            then()
-        }
-    }
+    func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
+    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.handOver(message, then) }
 
     func messagesArrived() {
-        offerMessages()
+        run.offerMessages()
         arm()
     }
 }
@@ -101,7 +86,7 @@ extension LiveActor: ScheduleHost {
     var mayFireSchedules: Bool {
         // A run that crashed the process stalls without a wake time, and its actor only serves requests.
         !isParked && !shard.isStopping && !shard.stop.holdsSteps && !log.holdsSteps
-            && !(run.record.status == .stalled && run.wake(after: commit.wake) == .never)
+            && !(run.record.status == .stalled && run.wakeTime(after: commit.wake) == .never)
     }
 
     func prepareOwnRequest(

@@ -65,7 +65,7 @@ extension LiveActor {
             commit.isEmpty && operations.isEmpty
             ? 0 : database.changes(in: commit.operations) + database.changes(in: operations)
         let body = try commit.seal(
-            of: id, operations, entry, &run, wake: wake, version: shard.store.formatVersion,
+            of: id, operations, entry, &runState.core, wake: wake, version: shard.store.formatVersion,
             &shard.round.scratch)
         lastPosition = shard.append(body, to: log)
         if changes > 0 { database.recorded(changes, at: lastPosition) }
@@ -74,7 +74,7 @@ extension LiveActor {
     /// Lets the next record say what the run waits for, for whoever reads the tables.
     func describeRun() {
         run.describe()
-        if run.record != commit.run { run.isChanged = true }
+        if run.record != commit.run { run.markChanged() }
     }
 
     /// When a restart must wake the actor, as things stand.
@@ -89,10 +89,7 @@ extension LiveActor {
         }
         let isOver = (run.record.status.hasEnded || run.record.status == .paused) && parts.wakeTime == nil
         guard isParked, !lifecycle.isCommandOnly, run.record.parking == nil, !isOver else {
-            let wake = run.wake(after: commit.wake, isLeaving: isLeaving) { queues in
-                // The next record takes what has just come, and this one may be the last that is kept.
-                mailbox.hasReady(in: queues) ? 0 : mailbox.nextVisible(in: queues)
-            }
+            let wake = run.wakeTime(after: commit.wake, isLeaving: isLeaving)
             return isParked && !lifecycle.isCommandOnly ? wake : withSchedules(wake)
         }
         // This code cannot read its state. Now that something has come for it, other code may be able to.
@@ -168,7 +165,7 @@ extension LiveActor {
             shard.whenCommitted(log, .call { [response] in request.reply(.failure(response)) })
         }
         let stored = isCommand ? commit.run : stallStoredRun(after: error)
-        closeRun()
+        run.close()
         // The callers on the stack continue as if the record had been written. Their releases are dropped.
         shard.executor.post { [self] in
             guard !lifecycle.isLost else { return }

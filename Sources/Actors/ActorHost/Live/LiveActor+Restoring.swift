@@ -29,7 +29,7 @@ extension LiveActor {
     }
 
     /// Answers with a piece of what the tables have, without the database, which has a request of its own.
-    func readImage(_ number: UInt64, _ request: ShardRequest) throws {
+    func readImage(_ number: UInt64) throws -> String {
         try refuseUnlessParked()
         try refuseIfHalfRestored()
         let position = shard.store.appliedPosition(of: partition)
@@ -40,7 +40,7 @@ extension LiveActor {
             space == .page ? [] : try shard.store.items(of: id, in: partition, space: space)
         }
         let piece = image.pieces.dropFirst(Int(clamping: number)).first ?? ActorImage()
-        answer(request, Data(piece.encoded()).base64EncodedString())
+        return Data(piece.encoded()).base64EncodedString()
     }
 
     /// Records an actor that has nothing yet, without any of its code.
@@ -53,7 +53,9 @@ extension LiveActor {
         recordInBatches(remainder)
     }
 
-    func restore(_ text: String, from source: String, _ steering: Steering, _ request: ShardRequest) throws {
+    func restore(
+        _ text: String, from source: String, _ request: ShardRequest, confirm: (String) -> RunChange
+    ) throws {
         try refuseUnlessParked()
         let (piece, parking) = (try ActorImage(piece: text, in: log), parking(restoring: source))
         guard piece.head != nil || run.record.parking?.reason == parking.reason else {
@@ -66,8 +68,7 @@ extension LiveActor {
         run.park(piece.isLast ? whole : parking)
         lifecycle.blockCode(.parked(address, parking))
         if piece.isLast {
-            let (memory, tell) = note(steering, request, "the actor was restored from \(source)")
-            record(operations + memory, tell)
+            record(RunChange(operations: operations) + confirm("the actor was restored from \(source)"))
         } else {
             let outcome = SteeringOutcome(changed: true, detail: parking.reason)
             record(operations) { request.reply(.success(.output(outcome.document))) }
@@ -85,7 +86,7 @@ extension LiveActor {
         let origin = restored.life.origin ?? head.id.rawValue
         restored.life.origin = origin == id.rawValue ? nil : origin
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
-        let returned = run.record.status.hasEnded ? [] : takeBack(from: scopesUnderWay)
+        let returned = run.record.status.hasEnded ? [] : run.returnTakenMessages()
         run.replaceRecord(by: restored)
         let deletions = ActorImage.spaces.map { space -> TurnOperation in
             let last =

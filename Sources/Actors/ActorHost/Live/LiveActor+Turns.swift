@@ -18,7 +18,7 @@ extension LiveActor {
         if turn.destroys {
             beDestroyed()
         } else if turn.hasMessages || turn.hasSchedules {
-            if turn.hasMessages { offerMessages() }
+            if turn.hasMessages { run.offerMessages() }
             // Some may be for later.
             arm()
         }

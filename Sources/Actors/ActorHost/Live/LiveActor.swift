@@ -7,14 +7,12 @@ import Logging
 import MailboxCore
 import PartitionStore
 import ScheduleCore
-import Synchronization
 import TimeAndChance
 import WorkflowCore
 
 /// An actor in memory: its typed instance, its run, its queues, and who waits for it.
 ///
 /// Sound to share: constants aside, everything is touched only by the thread that has the seat of its shard.
-/// What the workflow's task calls (`RunDriver`) goes through `shard.executor`.
 final class LiveActor: @unchecked Sendable {
     /// A cycle while the actor is in memory; a shard lives as long as its process.
     let shard: Shard
@@ -28,9 +26,7 @@ final class LiveActor: @unchecked Sendable {
     var instance: any ActorInstance
     let parts: ActorParts
     let slot: ActorSlot
-    /// Read by the run's code, on any thread; a run that begins anew may get another one.
-    private let givenInput: Mutex<[UInt8]?>
-    var input: [UInt8]? { givenInput.withLock { $0 } }
+    var input: [UInt8]? { run.input }
     var id: ActorID
     var createdAt: UInt64
     var lastPosition = LogPosition.zero
@@ -40,36 +36,15 @@ final class LiveActor: @unchecked Sendable {
     /// Who asked for that turn.
     var turnCaller: TurnCaller?
 
-    // Each step touches the next three some twenty times. Debug builds check that accesses do not overlap.
-
-    /// The run: its history, what its code waits for, and how it stands.
-    #if !DEBUG
-    @exclusivity(unchecked)
-    #endif
-    var run: RunCore
-    /// The code of the run, as far as it goes on in this life.
-    #if !DEBUG
-    @exclusivity(unchecked)
-    #endif
-    var code = RunCode()
+    let runState: RunState
     /// The next record.
     #if !DEBUG
     @exclusivity(unchecked)
     #endif
     var commit: ActorCommit
-    /// The history of the run before, if the run began anew in this life of the actor.
-    var previousEntries: [HistoryEntry]?
-    /// How far the run's own code has come, for itself, which may look from another thread.
-    let passedAt = Atomic<UInt64>(0)
-    let passedInput = Atomic<UInt64>(0)
-    /// The same for branches of joins and races.
-    let branchPositions = Mutex<[WorkflowCore.Node: BranchPosition]>([:])
-    /// Names the run in all the world; set before the run starts and constant from then on.
-    private(set) var runName: [UInt8] = []
 
     /// Whether the run has left a history; nil: not known yet. See `refusesMessages`.
     var hasWorked: Bool?
-    var isRunEnded: Bool { run.record.status.hasEnded || run.record.status.standsStill || isParked }
     /// Calls of the run and of actions that have not returned.
     var calls = OpenSet<OpenCall>()
 
@@ -84,7 +59,6 @@ final class LiveActor: @unchecked Sendable {
         self.address = address
         self.kind = kind
         options = kind.options
-        givenInput = Mutex(input)
         self.shard = shard
         self.log = log
         slot = ActorSlot(address, .active(.enabled))
@@ -96,8 +70,8 @@ final class LiveActor: @unchecked Sendable {
         let now = log.now(shard.reading)
         id = .partition
         createdAt = now.rawValue
-        run = RunCore(startedAt: now)
-        commit = ActorCommit(creating: run.record)
+        runState = RunState(RunCore(startedAt: now), input: input)
+        commit = ActorCommit(creating: runState.core.record)
         lastActivity = shard.reading.wall.rawValue
     }
 
@@ -113,13 +87,12 @@ final class LiveActor: @unchecked Sendable {
         self.log = log
         id = stored.id
         createdAt = stored.createdAt
-        givenInput = Mutex(stored.input)
         lastActivity = shard.reading.wall.rawValue
         let record =
             try stored.runRecord()
             ?? RunRecord(status: .pending, since: stored.createdAt, startedAt: stored.createdAt)
         commit = ActorCommit(after: stored, record)
-        run = RunCore(record, wake: commit.wake)
+        runState = RunState(RunCore(record, wake: commit.wake), input: stored.input)
         let rejection = record.parking == nil ? hold.map { ActorError.parked(stored.address, $0) } : nil
         slot = ActorSlot(address, .active(rejection == nil ? .enabled : .commandOnly(rejection)))
         parts = ActorParts(
@@ -134,9 +107,7 @@ final class LiveActor: @unchecked Sendable {
     func load(_ stored: StoredActor) throws {
         if shard.store.formatVersion < .v2 { commit.storedFeature = try storedFeature(stored) }
         loadInstance(stored)
-        if !run.record.status.hasEnded {
-            run.history.restore(all: try shard.store.history(of: id, in: partition, run.record.life))
-        }
+        if !hasRunEnded { try run.loadHistory() }
         try parts.restore(self)
     }
 
@@ -155,9 +126,7 @@ final class LiveActor: @unchecked Sendable {
 
     var now: Timestamp { log.now(shard.reading) }
 
-    /// Cluster, actor, and which life of the actor.
-    func nameRun() { runName = Self.runName(shard.store.identity, address, id, run.record.life) }
-
+    /// Identifies a run globally: by its cluster, its actor, and how often it was restarted.
     static func runName(
         _ store: StoreIdentity, _ address: ActorAddress, _ id: ActorID, _ life: RunLife = RunLife()
     ) -> [UInt8] {
@@ -170,8 +139,6 @@ final class LiveActor: @unchecked Sendable {
         if life.restarts > 0 { writer.varint(life.restarts) }
         return writer.bytes
     }
-
-    func give(input: [UInt8]) { givenInput.withLock { $0 = input } }
 
     func touch() { lastActivity = shard.reading.wall.rawValue }
 

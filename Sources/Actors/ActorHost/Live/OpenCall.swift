@@ -1,15 +1,20 @@
 import Apus
 import Synchronization
 
+/// Tracks the open calls of an actor's code, so that they can fail when its epoch ends.
+protocol OpenCallOwner: AnyObject {
+    var calls: OpenSet<OpenCall> { get set }
+}
+
 /// A call of user code into the host that has not returned: while its record is on the way, or it waits for
 /// something. It returns once, whoever comes first.
 ///
 /// Sound to share: touched on the thread of its actor's shard only.
 class OpenCall: OpenEntry, @unchecked Sendable {
-    let actor: LiveActor
+    private let actor: any OpenCallOwner
     final var place: Int?
 
-    init(of actor: LiveActor) {
+    init(of actor: any OpenCallOwner) {
         self.actor = actor
         actor.calls.insert(self)
     }
@@ -33,7 +38,7 @@ final class OpenOperation<Value: Sendable>: OpenCall, @unchecked Sendable {
 
     /// - Parameter lost: what the call throws if the epoch ends first.
     init(
-        _ continuation: UnsafeContinuation<Value, any Error>, of actor: LiveActor,
+        _ continuation: UnsafeContinuation<Value, any Error>, of actor: any OpenCallOwner,
         lost: any Error = RunClosed()
     ) {
         self.continuation = continuation
@@ -42,6 +47,8 @@ final class OpenOperation<Value: Sendable>: OpenCall, @unchecked Sendable {
     }
 
     func resume(_ result: Result<Value, any Error>) { if end() { continuation.resume(with: result) } }
+
+    func succeed() where Value == Void { resume(.success(())) }
 
     override func lose() { resume(.failure(lost)) }
 }

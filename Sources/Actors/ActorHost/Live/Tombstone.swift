@@ -68,13 +68,13 @@ extension LiveActor {
     func ending(_ extra: [TurnOperation]) -> [TurnOperation] {
         commit.removeAll()
         // Requests under way get their answer now, and the same one when they are repeated.
-        var extra = extra + cancelChildren()
+        var extra = extra + run.cancelChildren()
         for action in parts.actions.running + parts.streaming.running {
             if let identity = action.identity { extra += remember(identity, .destroyed) }
         }
         run.replaceRecord(
             by: RunRecord(status: .destroyed, since: now.rawValue, startedAt: run.record.startedAt))
-        run.isChanged = !deduplication.isEmpty
+        run.markChanged(!deduplication.isEmpty)
         guard !deduplication.isEmpty else { return [.destroy] + extra.filter(\.isOfPartition) }
         let spaces = ItemSpace.allCases.filter { $0 != .deduplication && !$0.isOfPartition }
         var operations = spaces.map { space in

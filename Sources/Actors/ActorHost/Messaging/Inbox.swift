@@ -240,7 +240,7 @@ final class Inbox {
             guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
             switch message.content {
             case .answer(let number, let reply):
-                if actor.takeAnswer(to: number, from: place.source, reply, { note(place) }) {
+                if actor.run.calls.takeAnswer(to: number, from: place.source, reply, { note(place) }) {
                     return .performed
                 }
             case .returned(let queue, let body, let error):

@@ -32,7 +32,7 @@ final class Handover {
             if log.isServing, holdsSteps { unloadActors() }
         case .cancel:
             guard exchange(&onDone, with: nil) != nil else { return }
-            for actor in log.actors.sorted { actor.beginHeldSteps() }
+            for actor in log.actors.sorted { actor.run.beginHeldSteps() }
             if log.phase == .handingOver { log.resume() }
         }
     }

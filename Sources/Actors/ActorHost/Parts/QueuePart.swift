@@ -134,7 +134,7 @@ final class QueuePart: ActorPart {
             "\(host.address) sent a message to its own queue \"\(message.queue)\" after its run ended")
         let undelivered = UndeliveredMessage(
             time: host.now.rawValue, target: host.address, queue: message.queue, body: message.body,
-            error: ReplyRecord.encode(.failure(LiveActor.runEndedError)))
+            error: ReplyRecord.encode(.failure(.runEnded)))
         return outbox.keep(undelivered, host)
     }
 
@@ -175,7 +175,7 @@ final class QueuePart: ActorPart {
         } catch { return request.reply(.failure(error)) }
         if waits ? host.hasRunEnded : host.refusesMessages {
             // The end of the run must be durable before a client learns of it (A12).
-            return host.whenCommitted { request.reply(.failure(LiveActor.runEndedError)) }
+            return host.whenCommitted { request.reply(.failure(.runEnded)) }
         }
         expire(in: [queue], host)
         let outgoing = OutgoingMessage(
@@ -214,7 +214,7 @@ final class QueuePart: ActorPart {
             host.record([position()]) {}
             return true
         }
-        guard !host.refusesMessages else { throw LiveActor.runEndedError }
+        guard !host.refusesMessages else { throw ActorError.runEnded }
         expire(in: [queue], host)
         if host.isParked { rules.capacity += Self.parkedMessagesMax }
         let outgoing = OutgoingMessage(

@@ -55,7 +55,7 @@ enum DescribedActor {
         case .live(let actor):
             actor.recordProgress()
             let life = isPrevious ? actor.run.record.life.ofPrevious : actor.run.record.life
-            var entries = isPrevious ? actor.previousEntries : actor.run.history.entries
+            var entries = isPrevious ? actor.run.previousEntries : actor.run.history.entries
             // An actor whose run has ended wakes without its history.
             if isPrevious
                 ? entries == nil : actor.run.record.status.hasEnded && actor.run.history.entryCount == 0

@@ -26,7 +26,7 @@ final class GracefulStop {
         {
             actor.settle()
             // A turn that still holds its thread counts if it ends in time.
-            actor.whenFree { actor.closeRun() }
+            actor.whenFree { actor.run.close() }
             actor.endActions(.stopping)
             actor.slot.queue.failSenders(.stopping)
         }

@@ -22,25 +22,23 @@ extension Shard {
             let actor = LiveActor(creating: address, kind: kind, input: nil, shard: self, in: log)
             try actor.createEmpty(replacing: tombstone, for: source)
             log.actors.add(created: actor, replacing: tombstone)
-            return actor.steer(steering, request)
+            return ManagementCommand(steering, request, for: actor).perform()
         }
         if try needsCode(steering.command, stored, kind) {
             return steer(try log.actors.activate(stored), steering, request)
         }
         // It is steered without its code, and woken afterwards if it is to run.
-        let hold = LiveActor.parking(by: steering, at: log.now(reading))
-        try log.actors.activate(stored, holding: hold).steer(steering, request)
+        let hold = steering.parking(at: log.now(reading))
+        ManagementCommand(steering, request, for: try log.actors.activate(stored, holding: hold)).perform()
     }
 
     private func steer(_ actor: LiveActor, _ steering: Steering, _ request: ShardRequest) {
         // Waking may have ended the actor.
         guard !actor.lifecycle.isLeaving else { return actor.slot.queue.block(request) }
-        guard steering.command.abandonsSteps, actor.hasUnrecordedSteps else {
-            return actor.steer(steering, request)
+        if steering.command.abandonsSteps, actor.run.delaysCommand() {
+            return actor.slot.queue.block(request)
         }
-        actor.slot.queue.block(request)
-        actor.code.catchUp?.hasWaitingCommands = true
-        actor.arm()
+        ManagementCommand(steering, request, for: actor).perform()
     }
 
     /// Whether a command must wake the actor: to find the steps that a crash interrupted, or for `onCancel`.

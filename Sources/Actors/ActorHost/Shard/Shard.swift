@@ -98,11 +98,6 @@ final class Shard: @unchecked Sendable {
         executor.post { work() }
     }
 
-    /// Cancels a task, whose handlers must not block the shard.
-    func cancel(_ task: Task<Void, Never>) {
-        if settings.steppedSeed == nil { Canceller.shared.cancel(task) } else { task.cancel() }
-    }
-
     // MARK: Rounds
 
     private func begin() {

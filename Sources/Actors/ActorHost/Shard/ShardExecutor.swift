@@ -385,7 +385,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
                 return false
             }
             // Its end closes what the users' code has left.
-            return run(GuestVisit(guest: actor.takeUnretainedValue())) { other.release() }
+            return run(GuestVisit(guest: visit.guest.culprit)) { other.release() }
         case .job(let job, nil): job.runSynchronously(on: asUnownedTaskExecutor())
         case .call(let body): body()
         case .claim(let claim): return !grant(claim)

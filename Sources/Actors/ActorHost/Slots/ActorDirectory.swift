@@ -142,7 +142,7 @@ final class ActorDirectory {
         failedCreations[address] = nil
         add(created: actor, replacing: tombstone)
         // No effect of the run may be visible before the actor is durable (W3).
-        actor.whenCommitted { if actor.code.task == nil { actor.startRun() } }
+        actor.whenCommitted { actor.run.start() }
         return actor
     }
 

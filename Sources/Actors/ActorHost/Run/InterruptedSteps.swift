@@ -29,10 +29,3 @@ struct InterruptedSteps {
 
     private static let listedMax = 20
 }
-
-extension LiveActor {
-    /// Lists interrupted steps with their idempotency keys, for the outcome of a command.
-    func clause(for steps: InterruptedSteps) -> String {
-        steps.clause(run: Self.runName(shard.store.identity, address, id, run.record.life), run.record.life)
-    }
-}

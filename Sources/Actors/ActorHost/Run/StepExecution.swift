@@ -2,10 +2,11 @@ import Apus
 import ApusIdentifiers
 import WorkflowCore
 
-/// A step that the run's code waits for, and the effect that runs for it. Its attempts are `RunCore`'s.
+/// A step that the run's code waits for, and the executor of its effect. `RunCore` counts its attempts.
 ///
 /// Sound to share: touched on the thread of its actor's shard only.
 final class StepExecution: OpenCall, @unchecked Sendable {
+    let runner: StepRunner
     let request: StepRequest
     let node: WorkflowCore.Node
     let ticket: RunCore.Ticket
@@ -17,25 +18,26 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var isRunning = false
     /// The attempt whose effect has begun and did not wait for anything yet; 0: none.
     var beginning: UInt64 = 0
-    /// Nobody waits for attempts up to this one any more.
-    var givenUp: UInt64 = 0
+    /// The outcomes of the attempts up to this one are no longer needed.
+    var abandoned: UInt64 = 0
     /// The last attempt that is known to have trapped.
     var trappedAttempt: UInt64?
     /// The value of an effect that succeeded, if that value cannot be stored.
     var unstoredResult: OperationResult?
 
     init(
-        _ request: StepRequest, of actor: LiveActor, at node: WorkflowCore.Node, _ ticket: RunCore.Ticket,
+        _ request: StepRequest, of runner: StepRunner, at node: WorkflowCore.Node, _ ticket: RunCore.Ticket,
         _ continuation: StepContinuation
     ) {
+        self.runner = runner
         self.request = request
         self.node = node
         self.ticket = ticket
         self.continuation = continuation
-        super.init(of: actor)
+        super.init(of: runner.run.host)
     }
 
-    /// Lets the run go on, once.
+    /// Resumes the run's code, at most once.
     func resume(_ result: Result<OperationResult, any Error>) {
         if end() { continuation.resume(with: result) }
     }
@@ -44,20 +46,22 @@ final class StepExecution: OpenCall, @unchecked Sendable {
 }
 
 extension StepExecution: Guest {
-    var culprit: LiveActor { actor }
+    var culprit: any Guest { runner.run.host }
 
-    func enqueue(_ job: consuming ExecutorJob) { actor.shard.executor.enqueue(UnownedJob(job), of: self) }
+    func enqueue(_ job: consuming ExecutorJob) { runner.run.host.executor.enqueue(UnownedJob(job), of: self) }
 
-    func describe(isTurn: Bool) -> String { "the effect of step \"\(request.name)\" of \(actor.address)" }
+    func describe(isTurn: Bool) -> String {
+        "the effect of step \"\(request.name)\" of \(runner.run.host.address)"
+    }
 
-    /// The attempt's own time ends it.
+    /// The step's timeout limits the attempt.
     func holdMax(isTurn: Bool) -> Duration? { nil }
 
-    func detached() { if beginning == attempt { actor.limit(self) } }
+    func detached() { if beginning == attempt { runner.startTimeout(of: self) } }
 
     func trapped() { trappedAttempt = attempt }
 
-    func lost(_ loss: GuestLoss, isTurn: Bool) { actor.attemptLost(self, loss) }
+    func lost(_ loss: GuestLoss, isTurn: Bool) { runner.attemptLost(self, loss) }
 }
 
 extension StepRequest {

@@ -1,0 +1,180 @@
+import Apus
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import PartitionStore
+import TimeAndChance
+import WorkflowCore
+
+/// Performs a management command on an actor in memory. Its record also stores who gave the command.
+struct ManagementCommand {
+    private let actor: LiveActor
+    private let steering: Steering
+    private let request: ShardRequest
+
+    init(_ steering: Steering, _ request: ShardRequest, for actor: LiveActor) {
+        (self.actor, self.steering, self.request) = (actor, steering, request)
+    }
+
+    /// Why the actor is parked, unless it was only loaded without its code for this command.
+    private var parking: Parking? { actor.lifecycle.isCommandOnly ? nil : actor.run.record.parking }
+
+    func perform() {
+        actor.touch()
+        defer {
+            if actor.lifecycle.isCommandOnly, actor.lifecycle.isActive {
+                actor.lifecycle.unblockCode()
+                actor.lifecycle.leave()
+                actor.log.actors.unload(actor)
+            }
+        }
+        if actor.answerIfKnown(request) { return }
+        do {
+            try actor.admission.require(.runs, for: "the \(steering.name) command")
+            guard let detail = try dispatch() else { return }
+            let outcome = SteeringOutcome(changed: false, detail: detail)
+            actor.answerRead(request, with: .success(.output(outcome.document)))
+        } catch {
+            actor.answerRead(request, with: .failure(actor.turns.publicError(error, of: steering.name)))
+        }
+    }
+
+    /// - Returns: the detail of the response if the command changed nothing; otherwise nil.
+    private func dispatch() throws -> String? {
+        let commands = actor.run.commands(
+            RunCommands.Request(
+                steering: steering, parent: request.parent, isFromRun: request.isKeptCall,
+                hasCode: !actor.lifecycle.isCommandOnly, claimActor: claimActor, confirm: confirm))
+        switch steering.command {
+        case .pause: return try commands.pause()
+        case .resume: return try commands.resume()
+        case .rewind(let step, let isPreview): return try commands.rewind(to: step, isPreview: isPreview)
+        case .restart(let input): return try commands.restart(input: input?.bytes)
+        case .recover: return try recover(commands)
+        case .cancel(let undoing):
+            if let parent = request.parent, parent.actor != actor.run.record.parent?.actor {
+                return "the run was not started by \(steering.by)"
+            }
+            guard request.isKeptCall, let parking, !actor.hasRunEnded else {
+                return try commands.cancel(undoing: undoing)
+            }
+            // Another run cannot repeat its cancellation, so the call waits until the actor is released.
+            actor.refuseParked(request, .parked(actor.address, parking))
+        case .park: return park()
+        case .release: return try release()
+        case .readImage(let piece): return try actor.readImage(piece)
+        case .restore(let piece, let source):
+            try actor.restore(piece, from: source, request, confirm: confirm)
+        case .unschedule(let name):
+            let operations = actor.parts.schedules.cancel(name)
+            guard !operations.isEmpty else { return "schedule \"\(name)\" does not exist" }
+            actor.record(RunChange(operations: operations) + confirm("schedule \"\(name)\" was cancelled"))
+            actor.arm()
+        }
+        return nil
+    }
+
+    /// Adds the command to the run's record, and prepares the response.
+    private func confirm(_ detail: String) -> RunChange {
+        actor.run.note(
+            SteeringRecord(time: actor.now.rawValue, by: steering.by, command: steering.name, outcome: detail)
+        )
+        let reply = ActorReply.output(SteeringOutcome(changed: true, detail: detail).document)
+        let memory = actor.parts.deduplication.remember(request.request, .result(.success(reply)), actor)
+        return RunChange(operations: memory) { request.reply(.success(reply)) }
+    }
+
+    private func claimActor(needsCode: Bool) throws {
+        if let parking { throw ActorError.parked(actor.address, parking) }
+        if actor.lifecycle.isCommandOnly { return actor.lifecycle.unblockCode() }
+        if needsCode, let rejection = actor.lifecycle.rejection { throw rejection }
+    }
+
+    /// Recovers a failed or stalled run, and releases a quarantined actor.
+    private func recover(_ commands: RunCommands) throws -> String? {
+        if let parking, parking.cause == .byHand {
+            throw ActorError("parked", "\(parking.reason); release it first", group: "actor")
+        }
+        if let unreadable = actor.unreadable, parking == nil { throw unreadable }
+        let recovery = try commands.recover()
+        let details = [parking.map { _ in "the actor was released" }, recovery?.detail].compactMap { $0 }
+        guard !details.isEmpty else {
+            return "the run is \(actor.run.record.status.name) and does not need recovery"
+        }
+        let change =
+            confirm(details.joined(separator: "; ")) + RunChange(operations: recovery?.operations ?? [])
+        if actor.isParked { unpark(with: change) } else { actor.run.recordAndReplay(change) }
+        return nil
+    }
+
+    // MARK: Parking
+
+    private func park() -> String? {
+        if let parking = actor.run.record.parking {
+            return "the actor is already \(parking.statusName): \(parking.reason)"
+        }
+        let parking = steering.parking(at: actor.now)
+        let confirmation = confirm(parking.reason)
+        if actor.lifecycle.isCommandOnly {
+            actor.lifecycle.outlastCommand()
+            actor.run.park(parking)
+            actor.record(confirmation)
+        } else {
+            actor.park(parking, confirmation.operations, confirmation.committed)
+        }
+        return nil
+    }
+
+    private func release() throws -> String? {
+        if actor.run.record.parking != nil {
+            try actor.refuseIfHalfRestored()
+            unpark(with: confirm("the actor was released"))
+        } else if let unreadable = actor.unreadable {
+            guard unreadable == .databaseUnreadable else { throw unreadable }
+            try retryMigration()
+        } else {
+            return "the actor is not parked"
+        }
+        return nil
+    }
+
+    /// Releases the actor if its migrations succeed now.
+    private func retryMigration() throws {
+        let isInterrupted = try actor.parts.database.pages.stagingMarker() != nil
+        if actor.lifecycle.isCommandOnly {
+            // It stays in memory while the migration runs, like an actor whose migration has just failed.
+            actor.lifecycle.blockCode(.databaseUnreadable)
+            actor.lifecycle.outlastCommand()
+        }
+        actor.migrate(isInterrupted: isInterrupted, isRetry: true) { failure in
+            guard let failure else {
+                return unpark(with: confirm("the migrations succeeded and the actor was released"))
+            }
+            let error = ActorError(
+                failure.code, actor.parking?.reason ?? failure.message, group: failure.group)
+            actor.answerRead(request, with: .failure(error))
+        }
+    }
+
+    /// Ends the parking. The actor leaves memory, and its next activation loads its code.
+    private func unpark(with change: RunChange) {
+        actor.run.unpark()
+        actor.lifecycle.unblockCode()
+        actor.log.actors.stalled.remove(actor.id)
+        actor.record(change)
+        actor.lifecycle.leave(actor.lifecycle.isCommandOnly ? nil : .release)
+        actor.lifecycle.outlastCommand()
+        actor.whenCommitted { actor.log.actors.unload(actor) }
+    }
+}
+
+extension Steering {
+    /// Describes the command with its author and its reason, as in "paused by ada: maintenance".
+    func describe(_ action: String) -> String {
+        "\(action) by \(by.isEmpty ? "an operator" : by)" + (reason.isEmpty ? "" : ": \(reason)")
+    }
+
+    func parking(at time: Timestamp) -> Parking {
+        Parking(cause: .byHand, reason: describe("parked"), since: time.rawValue)
+    }
+}

@@ -1,0 +1,104 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import TimeAndChance
+import WorkflowCore
+
+/// Sends a run's messages and calls to other actors, and records the responses (W60).
+struct RunCalls {
+    typealias Node = WorkflowCore.Node
+
+    let run: RunContext
+
+    func send(_ name: String, in scope: Node, _ post: OutgoingPost, _ call: OpenOperation<Void>) throws {
+        let (node, recorded) = try run.visit(name, .send, in: scope)
+        guard recorded == nil else { return call.succeed() }
+        self.post(run.host.message(post), at: node, call) { sent, operation in
+            run.host.record([operation, run.entry(.send(sent), at: node)], then: call.succeed)
+        }
+    }
+
+    /// - Returns: the output of the action; nil after the timeout.
+    @concurrent func call(
+        _ name: String, in scope: Node, _ outgoing: OutgoingCall, within: Duration?
+    ) async throws -> [UInt8]? {
+        let reply = try await run.operation { try start(name, in: scope, outgoing, within, $0) }
+        guard let reply else { return nil }
+        guard case .output(let output) = try ReplyRecord.decode(reply).get() else {
+            throw ActorError.internalError
+        }
+        return output.bytes
+    }
+
+    private func start(
+        _ name: String, in scope: Node, _ outgoing: OutgoingCall, _ within: Duration?,
+        _ call: OpenOperation<[UInt8]?>
+    ) throws {
+        let (node, recorded) = try run.visit(name, .call, in: scope)
+        switch recorded {
+        case .call(_, _, .answered(let reply)): call.resume(.success(reply))
+        case .call(_, _, .timedOut):
+            guard within != nil else { throw run.waits.stallForMissingTimeout(at: node) }
+            call.resume(.success(nil))
+        case .call(let sent, let deadline, .waiting):
+            // New code may have added or removed the timeout.
+            awaitResponse(to: sent, within.map { deadline ?? (run.now + $0).rawValue }, at: node, call)
+        default:
+            let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
+            post(run.host.message(content, to: outgoing.target), at: node, call) { sent, operation in
+                let deadline = within.map { (run.now + $0).rawValue }
+                run.host.record([operation, run.entry(.call(sent, deadline: deadline, .waiting), at: node)])
+                awaitResponse(to: sent, deadline, at: node, call)
+            }
+        }
+    }
+
+    /// Adds a message to the outbox. While the outbox is full, tries again every 250 ms.
+    private func post(
+        _ message: ActorMessage, at node: Node, _ call: OpenCall,
+        _ then: @escaping (SentMessage, TurnOperation) -> Void
+    ) {
+        if (try? run.host.checkRoom(for: [message])) != nil {
+            let (sent, operation) = run.host.post(message)
+            return then(sent, operation)
+        }
+        run.waits.begin(
+            .room(target: "\(message.target)"), at: node, until: (run.now + .milliseconds(250)).rawValue,
+            RunWaits.Wait(call: call, due: { post(message, at: node, call, then) }))
+    }
+
+    private func awaitResponse(
+        to sent: SentMessage, _ deadline: UInt64?, at node: Node, _ call: OpenOperation<[UInt8]?>
+    ) {
+        let timeOut = {
+            let entry = run.entry(.call(sent, deadline: deadline, .timedOut), at: node)
+            run.host.record([entry]) { call.resume(.success(nil)) }
+        }
+        if let deadline, deadline <= run.now.rawValue, run.catchUp.isAheadOfOtherEvents { return timeOut() }
+        run.waits.begin(
+            .answer(target: sent.target), at: node, until: deadline,
+            RunWaits.Wait(call: call, due: timeOut, answered: { call.resume(.success($0)) }))
+    }
+
+    /// Records the response to a call, even if the replay has not reached the call yet.
+    /// - Parameter note: returns an operation for the same record.
+    /// - Returns: false if the run no longer waits for the response. Nothing is recorded then.
+    func takeAnswer(
+        to number: UInt64, from source: PartitionID, _ reply: [UInt8], _ note: () -> TurnOperation
+    ) -> Bool {
+        guard let call = run.core.history.waitingCall(partition: source.rawValue, number: number),
+            case .call(let sent, let deadline, _) = call.operation
+        else { return false }
+        let ticket = run.core.waits.first { _, wait in
+            if case .answer = wait.goal { wait.node == call.node } else { false }
+        }?.key
+        let wait = ticket.flatMap(run.waits.end)
+        run.host.touch()
+        let entry = run.entry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
+        run.host.record([entry, note()]) { wait?.answered?(reply) }
+        run.host.arm()
+        return true
+    }
+}
