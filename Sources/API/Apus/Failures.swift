@@ -17,7 +17,7 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     /// The messages of the last 20 failed attempts, oldest first.
     public var history: [String]
     /// The last error as JSON.
-    private var value: ErrorValue?
+    let value: ErrorValue?
 
     /// Returns the last error if it has this `Codable` type and is at most 16 KiB of JSON.
     ///

@@ -200,6 +200,8 @@ package struct ForkRequest: Sendable {
     /// How many branches run at once; nil for all.
     package var limit: Int?
     package var branches: [Branch]
+    /// The first branch waits for a stop message. The others start new work only while it is waiting.
+    package var isStoppable = false
 }
 
 package enum BranchResult: Sendable {
@@ -214,6 +216,23 @@ package struct NextRequest: Sendable {
     package var queues: [String]
     package var limit: Int
     package var within: Duration?
+    /// Restricts the wait to some messages of its only queue.
+    package var filter: MessageFilter?
+}
+
+/// Selects the message that a wait takes. Other messages stay in their queue.
+package struct MessageFilter: Sendable {
+    /// Runs user code on a message's body; nil accepts every message.
+    package var matches: (@Sendable ([UInt8]) -> Bool)?
+    /// Set if the wait is the first branch of a stoppable fork. Matching messages up to this number are
+    /// discarded.
+    package var stopsAfter: UInt64?
+
+    init<Body: Decodable>(_ predicate: (@Sendable (Body) -> Bool)?, stopsAfter: UInt64? = nil) {
+        self.stopsAfter = stopsAfter
+        guard let predicate else { return }
+        matches = { (try? PayloadCoding.decode(Body.self, from: $0)).map(predicate) ?? false }
+    }
 }
 
 package struct LoopEntrance: Sendable {

@@ -105,7 +105,14 @@ extension Workflow {
     public mutating func race<Value: Codable & Sendable>(
         _ name: String, _ branches: Branch<Definition, Value>...
     ) async throws -> Value {
-        let results = try await fork(name, .first, limit: nil, branches.map { request($0, of: name) })
+        try await race(name, branches, isStoppable: false)
+    }
+
+    func race<Value>(
+        _ name: String, _ branches: [Branch<Definition, Value>], isStoppable: Bool
+    ) async throws -> Value {
+        let requests = branches.map { request($0, of: name) }
+        let results = try await fork(name, .first, limit: nil, requests, isStoppable: isStoppable)
         let winner = results.first { if case .completed = $0 { true } else { false } }
         return try value(of: winner, as: Value.self, name)
     }
@@ -124,10 +131,13 @@ extension Workflow {
 
     /// - Returns: results among which are enough successes for the rule.
     private func fork(
-        _ name: String, _ rule: Fork.Rule, limit: Int?, _ branches: [ForkRequest.Branch]
+        _ name: String, _ rule: Fork.Rule, limit: Int?, _ branches: [ForkRequest.Branch],
+        isStoppable: Bool = false
     ) async throws -> [BranchResult] {
         let results = try await driver.fork(
-            ForkRequest(name: name, scope: scope, rule: rule, limit: limit, branches: branches))
+            ForkRequest(
+                name: name, scope: scope, rule: rule, limit: limit, branches: branches,
+                isStoppable: isStoppable))
         let failures = zip(branches, results).compactMap { branch, result -> BranchesFailed.Branch? in
             guard case .failed(let failure) = result else { return nil }
             return .init(name: branch.name, type: failure.type, message: failure.message)

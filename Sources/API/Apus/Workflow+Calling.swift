@@ -31,6 +31,38 @@ extension Workflow {
         try await driver.send(name, in: scope, post)
     }
 
+    /// Sends a message to a completable queue of another actor exactly once, and waits for the reply.
+    ///
+    /// ```swift
+    /// let price = try await workflow.request("quote", item, to: \.quotes, of: \Shop.supplier, "acme")
+    /// ```
+    /// - Throws: An `ActorError` if the queue is full, or if the other run fails on the message or has ended.
+    ///   The error is recorded like a result.
+    public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
+        _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
+        of kind: KeyPath<R, Other>, _ key: String...
+    ) async throws -> Reply {
+        let call = try OutgoingCall(
+            OutgoingPost(
+                body, to: queue, of: ActorAddress.of(kind, key), delay: .zero, options: MessageOptions()))
+        // Only a call with a timeout ends without a response.
+        let reply = try await driver.call(name, in: scope, call, within: nil) ?? []
+        return try record(of: name).read(Reply.self, from: reply)
+    }
+
+    /// Sends a message to a completable queue of another actor, and returns the reply or `nil` after the
+    /// timeout. The message stays queued in that case.
+    public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
+        _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
+        of kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration
+    ) async throws -> Reply? {
+        let call = try OutgoingCall(
+            OutgoingPost(
+                body, to: queue, of: ActorAddress.of(kind, key), delay: .zero, options: MessageOptions()))
+        return try await driver.call(name, in: scope, call, within: timeout)
+            .map { try record(of: name).read(Reply.self, from: $0) }
+    }
+
     /// Calls an action or a query of another actor exactly once. Creates that actor if necessary.
     ///
     /// ```swift
@@ -58,5 +90,19 @@ extension Workflow {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
         return try await driver.call(name, in: scope, call, within: timeout)
             .map { try record(of: name).read(Output.self, from: $0) }
+    }
+}
+
+extension OutgoingCall {
+    /// A request to a queue travels as a call of this prefix and the queue's name. It needs format version 3.
+    private static let requestPrefix = "apus:request:"
+
+    fileprivate init(_ request: OutgoingPost) {
+        self.init(Self.requestPrefix + request.queue, request.body, of: request.target)
+    }
+
+    /// The queue that a call of this action sends a request to; nil for any other call.
+    package static func queue(requestedBy action: String) -> String? {
+        action.hasPrefix(requestPrefix) ? String(action.dropFirst(requestPrefix.count)) : nil
     }
 }

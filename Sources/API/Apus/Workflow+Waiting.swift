@@ -41,6 +41,36 @@ extension Workflow {
         return try taken.first.map { try Message($0, node: node, index: 0, record(of: name)) }
     }
 
+    /// Takes the oldest message that satisfies a condition, and waits until there is one.
+    ///
+    /// Other messages stay in the queue, where other waits can take them.
+    ///
+    /// ```swift
+    /// let approval = try await workflow.next("approval", from: \.approvals) { $0.order == order }
+    /// ```
+    /// - Parameters:
+    ///   - name: A name that is unique within its scope.
+    ///   - queue: The queue.
+    ///   - isWanted: The condition. It must be fast, and must depend only on the message and on constants.
+    public mutating func next<Body, Reply>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
+        where isWanted: @escaping @Sendable (Body) -> Bool
+    ) async throws -> Message<Body, Reply> {
+        let (node, taken) = try await take(
+            name, from: [try queueName(queue)], upTo: 1, within: nil, MessageFilter(isWanted))
+        return try Message(taken[0], node: node, index: 0, record(of: name))
+    }
+
+    /// Takes the oldest message that satisfies a condition, or returns `nil` after the timeout.
+    public mutating func next<Body, Reply>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
+        within timeout: Duration, where isWanted: @escaping @Sendable (Body) -> Bool
+    ) async throws -> Message<Body, Reply>? {
+        let (node, taken) = try await take(
+            name, from: [try queueName(queue)], upTo: 1, within: timeout, MessageFilter(isWanted))
+        return try taken.first.map { try Message($0, node: node, index: 0, record(of: name)) }
+    }
+
     /// Takes the oldest message of two queues.
     public mutating func next<BodyA, ReplyA, BodyB, ReplyB>(
         _ name: String, from first: KeyPath<Definition.Queues, QueueOf<BodyA, ReplyA>>,
@@ -63,16 +93,18 @@ extension Workflow {
         return try taken.enumerated().map { try Message($1, node: node, index: $0, record(of: name)) }
     }
 
-    private func queueName<Body, Reply>(
+    func queueName<Body, Reply>(
         _ queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
     ) throws -> String {
         try DeclarationTable<Definition.Queues>.shared.name(queue)
     }
 
     func take(
-        _ name: String, from queues: [String], upTo limit: Int, within timeout: Duration?
+        _ name: String, from queues: [String], upTo limit: Int, within timeout: Duration?,
+        _ filter: MessageFilter? = nil
     ) async throws -> (WorkflowCore.Node, [TakenMessage]) {
-        let request = NextRequest(name: name, scope: scope, queues: queues, limit: limit, within: timeout)
+        let request = NextRequest(
+            name: name, scope: scope, queues: queues, limit: limit, within: timeout, filter: filter)
         return try await driver.next(request)
     }
 }

@@ -143,6 +143,13 @@ public struct DeduplicationCore: Sendable {
         return changes
     }
 
+    /// Whether another actor's run waits for the reply to a message. It has no time limit, and repeats its
+    /// request after each failover.
+    private static func isAwaitedByRun(_ identity: RequestIdentityID, _ outcome: Outcome?) -> Bool {
+        guard case .message? = outcome, case .key(let key) = identity else { return false }
+        return key.hasPrefix(RequestIdentityID.callKeyPrefix)
+    }
+
     /// Forgets keys and sessions that were silent for the retention time; looks at most once an hour.
     ///
     /// One call deletes at most `sweepBytesMax` of identifiers, and later calls continue.
@@ -152,7 +159,8 @@ public struct DeduplicationCore: Sendable {
         let line = time > Self.retentionMicros ? time - Self.retentionMicros : 0
         if unswept.isEmpty {
             nextSweep = time + Self.retentionMicros / 24
-            let old = keys.filter { $0.value.time < line }.keys.map { (key: $0, id: $0.encoded) }
+            let old = keys.filter { $0.value.time < line && !Self.isAwaitedByRun($0.key, $0.value.outcome) }
+                .keys.map { (key: $0, id: $0.encoded) }
             let silent = sessions.filter { $0.value.lastUsed < line }.keys.sorted(by: >)
             unswept = silent.map { .session($0, sequence: 0) }
             unswept += old.sorted { $1.id.lexicographicallyPrecedes($0.id) }.map(\.key)
@@ -387,4 +395,9 @@ public enum RequestIdentityID: Hashable, Sendable {
             throw .unknown(what: "request identity", value: UInt64(tag))
         }
     }
+}
+
+extension RequestIdentityID {
+    /// The prefix of the keys under which the calls of other actors are performed. Clients cannot send it.
+    public static let callKeyPrefix = "\0call "
 }

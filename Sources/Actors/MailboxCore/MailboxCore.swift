@@ -82,6 +82,12 @@ public struct MailboxCore: Sendable {
         names.contains { !(queues[$0]?.ready.isEmpty ?? true) }
     }
 
+    /// The messages of a queue that can be taken at once, in the order in which they are taken.
+    public func ready(in name: String) -> some Collection<QueuedMessage> { queues[name]?.ready ?? [] }
+
+    /// Makes the delayed messages of a queue ready whose time has come.
+    public mutating func reveal(in name: String, at time: UInt64) { queues[name]?.show(at: time) }
+
     /// When the next message of these queues may be taken that may not be yet.
     public func nextVisible(in names: [String]) -> UInt64? {
         names.compactMap { queues[$0]?.hidden.first?.visibleAt }.min()

@@ -106,6 +106,9 @@ extension WorkflowCore {
         }
     }
 
+    /// Whether a node is a scope itself or is nested in it.
+    public func contains(_ node: Node, in scope: Node) -> Bool { isUnder(node.index, scope.index) }
+
     func isUnder(_ index: Int32, _ scope: Int32) -> Bool {
         var index = index
         while index != scope {

@@ -135,7 +135,8 @@ final class Inbox {
                 throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
             }
         case .call(let action, _)
-        where ActorRequest.Operation.isForRuns(action) || action == ChildCall.action:
+        where ActorRequest.Operation.isForRuns(action) || action == ChildCall.action
+            || OutgoingCall.queue(requestedBy: action) != nil:
             log.calls.begin(message, place)
             return .performed
         case .call(let action, _):

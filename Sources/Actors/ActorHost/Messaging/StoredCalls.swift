@@ -65,10 +65,13 @@ final class StoredCalls {
                 return end(message, place, .success(Self.childStarted))
             }
             operation = chosen
+        } else if let queue = OutgoingCall.queue(requestedBy: action) {
+            operation = .request(
+                queue: queue, body: Payload(input), timeoutMillis: nil, options: MessageOptions())
         }
         let request = ActorRequest(
             target: message.target, operation: operation,
-            identity: .key("\0call \(place.source.rawValue) \(place.number)"))
+            identity: .key("\(RequestIdentityID.callKeyPrefix)\(place.source.rawValue) \(place.number)"))
         // The input of a wait for a run is its optional timeout.
         let isWait = action == ActorRequest.Operation.awaitRunAction
         let limit = isWait ? UInt64(String(decoding: input, as: UTF8.self)) : nil
@@ -126,6 +129,7 @@ final class StoredCalls {
                 """)
         }
         var result = result
+        if case .success(.completed(let reply)) = result { result = .success(.output(reply)) }
         if case .success(.created(let isNew, _)) = result {
             result = .success(.output(Payload(isNew ? "true" : "false")))
         }

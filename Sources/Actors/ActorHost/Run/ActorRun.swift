@@ -88,7 +88,11 @@ struct ActorRun {
 
     /// When a restart must wake the actor for this run.
     func wakeTime(after stored: WakeTime, isLeaving: Bool = false) -> WakeTime {
-        run.core.wake(after: stored, isLeaving: isLeaving) { run.messages.nextAvailability(for: $0) }
+        // A ready message makes the run due, because the record that takes it may never be committed.
+        let isDue = run.core.isWaiting && run.messages.firstArrival != nil
+        return run.core.wake(after: stored, isLeaving: isLeaving) {
+            isDue ? 0 : run.messages.nextVisibility(for: $0)
+        }
     }
 
     // MARK: Events

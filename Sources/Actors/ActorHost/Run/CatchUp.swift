@@ -94,9 +94,8 @@ struct CatchUp {
         }
         if isOver { return time }
         guard run.core.isAtRest else { return nil }
-        guard let due = run.core.nextEvent(visible: run.messages.firstAvailability), due <= time.rawValue,
-            due <= catchUp.startedAt
-        else {
+        let due = min(run.waits.nextEvent ?? .max, run.messages.firstArrival ?? .max)
+        guard due <= time.rawValue, due <= catchUp.startedAt else {
             run.state.catchUp = nil
             return time
         }

@@ -59,6 +59,11 @@ struct ForkRunner {
         return run.core.history.openScopes(in: .root).filter { !ended.contains($0) }
     }
 
+    /// The stoppable fork whose first branch has this scope.
+    func fork(stoppedBy scope: Node) -> Node? {
+        run.state.forks.open.values.first { $0.scopes[0] == scope }?.node
+    }
+
     private func scopes(of fork: Execution, ended: Bool) -> [Node] {
         let outcomes = run.core.forks[fork.node]?.outcomes ?? []
         return outcomes.indices.filter { (outcomes[$0] != nil) == ended }.compactMap { fork.scopes[$0] }
@@ -92,6 +97,7 @@ struct ForkRunner {
         }
         let execution = Execution(request, at: node, ticket: run.core.newTicket(), recorded: results, call)
         run.state.forks.open[node] = execution
+        if request.isStoppable, results == nil { run.stops.block(node) }
         let fork = Fork(branches: request.branches.count, rule: request.rule, limit: request.limit)
         perform(run.core.begin(fork, at: node), of: execution)
     }
@@ -202,12 +208,16 @@ struct ForkRunner {
         }
         run.state.positions.keepBranches { run.core.history.isOpen($0) }
         run.execution.abort(run.core.closeBranches())
+        run.stops.forget(node)
     }
 
     /// Makes forks throw, because their code is closed.
     func abort(_ nodes: [Node]) {
         let forks = nodes.compactMap { run.state.forks.open.removeValue(forKey: $0) }
-        for fork in forks.sorted(by: { $0.ticket < $1.ticket }) { fork.call.lose() }
+        for fork in forks.sorted(by: { $0.ticket < $1.ticket }) {
+            run.stops.forget(fork.node)
+            fork.call.lose()
+        }
     }
 }
 

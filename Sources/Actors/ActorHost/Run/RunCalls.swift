@@ -24,7 +24,7 @@ struct RunCalls {
     @concurrent func call(
         _ name: String, in scope: Node, _ outgoing: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {
-        let reply = try await run.operation { try start(name, in: scope, outgoing, within, $0) }
+        let reply = try await run.work(name, in: scope) { try start(name, in: scope, outgoing, within, $0) }
         guard let reply else { return nil }
         guard case .output(let output) = try ReplyRecord.decode(reply).get() else {
             throw ActorError.internalError
@@ -46,6 +46,10 @@ struct RunCalls {
             // New code may have added or removed the timeout.
             awaitResponse(to: sent, within.map { deadline ?? (run.now + $0).rawValue }, at: node, call)
         default:
+            if run.host.formatVersion < .v3, OutgoingCall.queue(requestedBy: outgoing.action) != nil {
+                let error = ActorError.upgradePending("a request to another actor's queue", needs: .v3)
+                throw run.stall(error.stallReason, cause: error)
+            }
             let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
             post(run.host.message(content, to: outgoing.target), at: node, call) { sent, operation in
                 let deadline = within.map { (run.now + $0).rawValue }

@@ -21,6 +21,7 @@ final class RunState: @unchecked Sendable {
     var steps = StepRunner.State()
     var compensations = Compensations.State()
     var forks = ForkRunner.State()
+    var stops = StopGate.State()
     var waits = RunWaits.State()
     var catchUp: CatchUp.State?
     var commands = RunCommands.State()
@@ -52,6 +53,7 @@ struct RunContext: Sendable {
     var steps: StepRunner { StepRunner(run: self) }
     var compensations: Compensations { Compensations(run: self) }
     var forks: ForkRunner { ForkRunner(run: self) }
+    var stops: StopGate { StopGate(run: self) }
     var waits: RunWaits { RunWaits(run: self) }
     var catchUp: CatchUp { CatchUp(run: self) }
     var messages: RunMessages { RunMessages(run: self) }
@@ -70,6 +72,17 @@ struct RunContext: Sendable {
                     do { try start(call) } catch { call.resume(.failure(error)) }
                     host.recordPendingIfUnsafe()
                 }
+            }
+        }
+    }
+
+    /// Starts an operation with a lasting effect, unless a stop message is about to cancel its scope.
+    @concurrent func work<Value: Sendable>(
+        _ name: String, in scope: Node, _ start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
+    ) async throws -> Value {
+        try await operation { call in
+            stops.whenAllowed(name, in: scope, call) {
+                do { try start(call) } catch { call.resume(.failure(error)) }
             }
         }
     }

@@ -28,8 +28,11 @@ struct RunMessages {
             // New code may have removed the timeout.
             if deadline != nil { deadline = recordedDeadline }
         }
+        let selector = request.filter.map { MessageSelector($0, in: request.queues[0]) }
+        let stoppable = selector?.isStop == true ? run.forks.fork(stoppedBy: request.scope) : nil
         // Removing the messages from their queues and recording them is one commit (W31).
         let took = { (messages: [TakenMessage]) in
+            stoppable.map(run.stops.block)
             let removed = run.host.settings.rules.contains(.takenWithRecord) ? messages : []
             if run.host.formatVersion >= .v3 { run.core.history.digest(messages, at: node) }
             let entry = run.entry(.next(deadline: deadline, taken: messages), at: node)
@@ -43,43 +46,97 @@ struct RunMessages {
         queues.expire(in: request.queues, run.host)
         let isOverdue = deadline ?? .max <= run.now.rawValue
         // After downtime, the timeout may have been due before the message arrived.
-        if run.catchUp.isAheadOfOtherEvents, run.state.catchUp == nil || recorded == nil || !isOverdue {
-            let messages = take(from: request.queues, upTo: request.limit, at: run.now)
+        let isInOrder =
+            run.catchUp.isAheadOfOtherEvents && (run.state.catchUp == nil || recorded == nil || !isOverdue)
+        // A stop takes effect before all overdue events.
+        if isInOrder || stoppable != nil {
+            let messages = take(from: request.queues, upTo: request.limit, selector, at: run.now, for: node)
+            try run.requireOpen(node)
             if !messages.isEmpty { return took(messages) }
             if isOverdue { return timeOut() }
         }
         if recorded == nil, deadline != nil {
             run.host.record([run.entry(.next(deadline: deadline, taken: nil), at: node)])
         }
-        run.waits.begin(
+        run.waits.add(
             .message(queues: request.queues, limit: request.limit), at: node, until: deadline,
-            RunWaits.Wait(call: call, due: timeOut, taken: took))
+            RunWaits.Wait(call: call, due: timeOut, taken: took, selector: selector))
+        stoppable.map(run.stops.unblock)
+        run.host.report(.waitBegan)
     }
 
-    private func take(from names: [String], upTo limit: Int, at time: Timestamp) -> [TakenMessage] {
-        queues.mailbox.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
+    /// - Parameter horizon: during a catch-up, messages that arrived after this time are not selected yet.
+    private func take(
+        from names: [String], upTo limit: Int, _ selector: MessageSelector?, at time: Timestamp,
+        horizon: Timestamp? = nil, for node: Node
+    ) -> [TakenMessage] {
+        guard let selector else {
+            return queues.mailbox.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
+        }
+        // The run can be closed while the condition blocks its thread.
+        guard let message = selector.select(at: time, run.host), run.isOpen(node),
+            message.enqueuedAt <= horizon?.rawValue ?? .max
+        else { return [] }
+        queues.mailbox.remove(message.number)
+        return [TakenMessage(message)]
     }
+
+    private typealias Wait = (
+        ticket: RunCore.Ticket, node: Node, queues: [String], limit: Int, selector: MessageSelector?
+    )
 
     /// The waits for messages, oldest first.
-    private var waits: [(ticket: RunCore.Ticket, queues: [String], limit: Int)] {
-        run.core.waits.compactMap { ticket, wait in
-            if case .message(let queues, let limit) = wait.goal { (ticket, queues, limit) } else { nil }
+    private var waits: [Wait] {
+        run.core.waits.compactMap { ticket, wait -> Wait? in
+            guard case .message(let queues, let limit) = wait.goal else { return nil }
+            return (ticket, wait.node, queues, limit, run.waits.selector(of: ticket))
         }.sorted { $0.ticket < $1.ticket }
     }
 
     /// Gives queued messages to the code that waits for them.
     /// - Parameter horizon: during a catch-up, the time up to which events are handled now.
     func offer(availableAt horizon: Timestamp? = nil) {
-        guard run.state.catchUp == nil || horizon != nil else { return run.catchUp.continueIfReady() }
-        for (ticket, names, limit) in waits {
+        let isDelayed = run.state.catchUp != nil && horizon == nil
+        let waits = waits.filter { !isDelayed || $0.selector?.isStop == true }
+        if isDelayed { run.catchUp.continueIfReady() }
+        // Conditions are user code. They run in a job of their own, so that a trap fails no other request.
+        if horizon == nil, let selector = waits.lazy.compactMap(\.selector).first {
+            return scheduleOffer(selector)
+        }
+        offer(to: waits, horizon: horizon)
+    }
+
+    private func scheduleOffer(_ first: MessageSelector) {
+        guard !exchange(&first.isScheduled, with: true) else { return }
+        // Used on the shard only, like the run.
+        nonisolated(unsafe) let first = first
+        run.host.executor.performNext {
+            run.host.whenFree {
+                first.isScheduled = false
+                offer(
+                    to: waits.filter { run.state.catchUp == nil || $0.selector?.isStop == true }, horizon: nil
+                )
+                if run.host.isAwake { run.host.arm() }
+            }
+        }
+    }
+
+    private func offer(to waits: [Wait], horizon: Timestamp?) {
+        for (ticket, node, names, limit, selector) in waits where run.core.waits[ticket] != nil {
             queues.expire(in: names, run.host)
-            if let horizon, firstAvailability(for: names) ?? .max > horizon.rawValue { continue }
-            let messages = take(from: names, upTo: limit, at: horizon ?? run.now)
+            if let horizon, queues.mailbox.firstAvailability(in: names) ?? .max > horizon.rawValue {
+                continue
+            }
+            let messages = take(
+                from: names, upTo: limit, selector, at: horizon ?? run.now, horizon: horizon, for: node)
             if !messages.isEmpty { run.waits.end(ticket)?.taken?(messages) }
         }
     }
 
-    func firstWait(on queue: String) -> RunCore.Ticket? { waits.first { $0.queues.contains(queue) }?.ticket }
+    /// The wait that takes the next message of a queue; nil if there is none, or if that depends on the message.
+    func firstWait(on queue: String) -> RunCore.Ticket? {
+        waits.first { $0.queues.contains(queue) }.flatMap { $0.selector == nil ? $0.ticket : nil }
+    }
 
     func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
         run.waits.setLead(true)
@@ -90,14 +147,19 @@ struct RunMessages {
         }
     }
 
-    /// When the first message of these queues became available, or will.
-    func firstAvailability(for names: [String]) -> UInt64? { queues.mailbox.firstAvailability(in: names) }
     /// When the next delayed message of these queues becomes available.
     func nextVisibility(for names: [String]) -> UInt64? { queues.mailbox.nextVisible(in: names) }
 
-    /// The same, or 0 if a message is available now: the record that takes it may never be committed.
-    func nextAvailability(for names: [String]) -> UInt64? {
-        queues.mailbox.hasReady(in: names) ? 0 : nextVisibility(for: names)
+    /// When the first ready message arrived that one of the waits may take.
+    var firstArrival: UInt64? {
+        let mailbox = queues.mailbox
+        return run.core.waits.flatMap { ticket, wait -> [UInt64] in
+            guard case .message(let names, _) = wait.goal else { return [] }
+            if let selector = run.waits.selector(of: ticket) {
+                return selector.firstArrival(in: mailbox).map { [$0] } ?? []
+            }
+            return names.compactMap { mailbox.ready(in: $0).first?.enqueuedAt }
+        }.min()
     }
 
     // MARK: Completing

@@ -11,6 +11,7 @@ struct RunWaits {
         /// Called at the deadline.
         var due: () -> Void
         var taken: (([TakenMessage]) -> Void)?
+        var selector: MessageSelector?
         /// Called when the response to a call is committed.
         var answered: (([UInt8]) -> Void)?
     }
@@ -28,9 +29,21 @@ struct RunWaits {
     let run: RunContext
 
     func begin(_ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, _ wait: Wait) {
-        run.state.waits.open[run.core.wait(for: goal, at: node, until: deadline)] = wait
+        add(goal, at: node, until: deadline, wait)
         run.host.report(.waitBegan)
     }
+
+    /// Begins a wait without reporting it to the host.
+    @discardableResult
+    func add(
+        _ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, _ wait: Wait
+    ) -> RunCore.Ticket {
+        let ticket = run.core.wait(for: goal, at: node, until: deadline)
+        run.state.waits.open[ticket] = wait
+        return ticket
+    }
+
+    func selector(of ticket: RunCore.Ticket) -> MessageSelector? { run.state.waits.open[ticket]?.selector }
 
     /// Removes a wait; nil if it has ended already.
     func end(_ ticket: RunCore.Ticket) -> Wait? {

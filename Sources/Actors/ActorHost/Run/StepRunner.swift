@@ -97,7 +97,7 @@ struct StepRunner {
         perform(move, of: step)
     }
 
-    /// Starts the attempts that waited for a handover which was cancelled.
+    /// Starts the attempts that were held by a handover or by `StopGate`.
     func beginHeld() {
         guard run.host.isAwake, !run.host.holdsSteps else { return }
         for (ticket, move) in run.core.release(at: run.now) {
@@ -138,7 +138,8 @@ struct StepRunner {
     private func launch(_ step: StepExecution, after commit: (@escaping () -> Void) -> Void) {
         run.core.awaitCommit(step.ticket)
         commit {
-            guard run.core.mayBegin(step.ticket, isHeld: run.host.holdsSteps) else { return }
+            guard run.core.mayBegin(step.ticket, isHeld: run.host.holdsSteps || run.stops.blocks(step.node))
+            else { return }
             schedule(step, by: run.host.executor.post)
         }
     }
@@ -148,7 +149,9 @@ struct StepRunner {
         // From here on a crash interrupts an effect, so a restart must know that the actor was awake (W13).
         guard wake == .interrupted else { return launch(step) { run.host.recordWake(isLeaving: false, $0) } }
         // Like a reply, an effect waits for the actor's earlier records (A12, W13).
-        guard isCommitted else { return launch(step, after: run.host.whenCommitted) }
+        guard isCommitted, !run.stops.blocks(step.node) else {
+            return launch(step, after: run.host.whenCommitted)
+        }
         schedule(step, by: run.host.executor.performNext)
     }
 

@@ -48,7 +48,9 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
-        try await run.operation { try RunTurns(run: self.run).perform(request, $0) }
+        try await run.work(request.name, in: request.scope) {
+            try RunTurns(run: self.run).perform(request, $0)
+        }
     }
 
     @concurrent func sleep(_ name: String, in scope: Node, until goal: SleepGoal) async throws {
@@ -121,7 +123,7 @@ final class WorkflowDriver: RunDriver {
 
     @concurrent func send(_ name: String, in scope: Node, _ post: OutgoingPost) async throws {
         try OutboxPart.checkSize(post.body, "the message")
-        try await run.operation { try RunCalls(run: self.run).send(name, in: scope, post, $0) }
+        try await run.work(name, in: scope) { try RunCalls(run: self.run).send(name, in: scope, post, $0) }
     }
 
     @concurrent func call(

@@ -1,0 +1,127 @@
+import ClientProtocol
+import WorkflowCore
+
+/// How work ended that a message could stop.
+public enum WorkOutcome<Value: Sendable, Stop: Sendable>: Sendable {
+    /// The work returned this value.
+    case finished(Value)
+    /// A message with this body stopped the work.
+    case stopped(Stop)
+}
+
+extension WorkOutcome: Equatable where Value: Equatable, Stop: Equatable {}
+
+extension Workflow {
+    /// Runs work until it returns, throws, or is stopped by a message.
+    ///
+    /// ```swift
+    /// let prompt = try await workflow.next("prompt", from: \.prompts)
+    /// let outcome = try await workflow.run("answer", until: \.stop, after: prompt.number) { work in
+    ///     try await work.step("model") { try await complete(prompt.body) }
+    /// }
+    /// ```
+    ///
+    /// A stop cancels the work like the losing branch of a race. Once the sender of the stop has received its
+    /// acknowledgement, the work starts no further step, turn or call, even after a crash.
+    /// - Parameters:
+    ///   - name: A name that is unique within its scope.
+    ///   - queue: The queue of the stop messages.
+    ///   - number: Stop messages that were queued before the message with this number are discarded.
+    ///   - isStop: Selects the messages that stop this work. The others stay in the queue.
+    ///   - work: The work.
+    /// - Throws: The ``StepFailure`` or `ActorError` that the work throws. Any other error is thrown as a
+    ///   ``StepFailure``, as in a turn. Every replay throws the same error.
+    @discardableResult
+    public mutating func run<Value: Codable & Sendable, Stop>(
+        _ name: String, until queue: KeyPath<Definition.Queues, Queue<Stop>>, after number: UInt64 = 0,
+        where isStop: (@Sendable (Stop) -> Bool)? = nil,
+        _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Value
+    ) async throws -> WorkOutcome<Value, Stop> {
+        typealias Ending = Branch<Definition, WorkEnd<Value, Stop>>
+        let (queue, filter) = (try queueName(queue), MessageFilter(isStop, stopsAfter: number))
+        let stopping = Ending("stop") { branch in
+            let (_, taken) = try await branch.take("wait", from: [queue], upTo: 1, within: nil, filter)
+            return .stopped(try branch.record(of: "wait").read(Stop.self, from: taken[0].body))
+        }
+        let working = Ending("work") { branch in
+            do {
+                let end = WorkEnd<Value, Stop>.finished(try await work(&branch))
+                // If the branch itself failed on an unstorable value, the race would wait for the stop.
+                _ = try RecordedValue(encoding: end)
+                return end
+            } catch {
+                try await branch.driver.failScope(branch.scope, error)
+                return WorkEnd(failure: error, at: branch.path)
+            }
+        }
+        switch try await race(name, [stopping, working], isStoppable: true) {
+        case .finished(let value): return .finished(value)
+        case .stopped(let stop): return .stopped(stop)
+        case .failed(let failure): throw failure.stepFailure
+        case .rejected(let error): throw error
+        }
+    }
+
+    /// Runs work that has no result until it returns, throws, or is stopped by a message.
+    @_disfavoredOverload @discardableResult
+    public mutating func run<Stop>(
+        _ name: String, until queue: KeyPath<Definition.Queues, Queue<Stop>>, after number: UInt64 = 0,
+        where isStop: (@Sendable (Stop) -> Bool)? = nil,
+        _ work: @escaping @Sendable (inout Workflow<Definition>) async throws -> Void
+    ) async throws -> WorkOutcome<NoOutput, Stop> {
+        try await run(name, until: queue, after: number, where: isStop) { branch in
+            try await work(&branch)
+            return NoOutput()
+        }
+    }
+}
+
+/// The recorded result of stoppable work. A failure is a result too, because it must end the race, and a
+/// replay must throw it with all of its details.
+private enum WorkEnd<Value: Codable & Sendable, Stop: Codable & Sendable>: Codable, Sendable {
+    case finished(Value)
+    case stopped(Stop)
+    case failed(StoredFailure)
+    case rejected(ActorError)
+
+    init(failure error: any Error, at path: HistoryPath) {
+        if let error = error as? ActorError, FailureRecord(describing: error).value != nil {
+            self = .rejected(error)
+        } else if let failure = error as? StepFailure {
+            self = .failed(StoredFailure(failure))
+        } else {
+            let record = FailureRecord(describing: error)
+            let failure = StepFailure(
+                step: "\(path)", type: record.type, message: String(record.message.prefix(4_096)),
+                attempts: 1,
+                timedOut: false, history: [], value: record.value)
+            self = .failed(StoredFailure(failure))
+        }
+    }
+}
+
+/// The stored form of a `StepFailure`.
+private struct StoredFailure: Codable {
+    var step: String
+    var type: String
+    var message: String
+    var attempts: Int
+    var timedOut: Bool
+    var history: [String]
+    var errorType: String?
+    var errorJSON: String?
+
+    init(_ failure: StepFailure) {
+        (step, type, message) = (failure.step, failure.type, failure.message)
+        (attempts, timedOut, history) = (failure.attempts, failure.timedOut, failure.history)
+        errorType = failure.value?.type
+        errorJSON = failure.value.map { String(decoding: $0.json, as: UTF8.self) }
+    }
+
+    var stepFailure: StepFailure {
+        StepFailure(
+            step: step, type: type, message: message, attempts: attempts, timedOut: timedOut,
+            history: history,
+            value: errorJSON.map { ErrorValue(type: errorType ?? "", json: Array($0.utf8)) })
+    }
+}
