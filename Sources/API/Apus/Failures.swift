@@ -184,6 +184,8 @@ public struct StepAttempt: Sendable {
     private let run: [UInt8]
     private let path: HistoryPath
     private let address: ActorAddress?
+    /// Connects a running attempt to its host.
+    package var control: (any AttemptControl)?
 
     package init(run: [UInt8], path: HistoryPath, number: Int, of address: ActorAddress? = nil) {
         self.address = address

@@ -24,6 +24,7 @@ public final class ActorHost: ActorService {
     private let zonePolling: Task<Void, any Error>?
     private let startedAt: Timestamp
     private let patience: Duration
+    private let requestedStopDelay = Mutex(Duration.zero)
     /// Which actor a subscription belongs to, to find its shard again.
     private let subscriptions = Mutex<[SubscriptionID: ActorAddress]>([:])
     /// Answers what asynchronous actions ask other actors, in place of this host.
@@ -287,13 +288,28 @@ public final class ActorHost: ActorService {
 }
 
 extension ActorHost {
+    /// The longest time that a step has requested to finish during `stop`.
+    package var stopDelay: Duration { requestedStopDelay.withLock { $0 } }
+
     private func endSteps(within limit: Duration) async {
         guard limit > .zero else { return }
         let (ended, continuation) = AsyncStream<Void>.makeStream()
         for shard in shards { shard.executor.post { shard.stop.endSteps { continuation.yield() } } }
-        let watch = Task { [shards] in
+        let start = ContinuousClock.now
+        let watch = Task {
             try await Task.sleep(for: limit)
-            for shard in shards { shard.executor.post { shard.stop.giveUpSteps() } }
+            // A shard keeps waiting while one of its steps has requested more time.
+            while true {
+                let waited = start.duration(to: .now)
+                for shard in shards {
+                    shard.executor.post { [self] in
+                        let delay = shard.stop.delay
+                        requestedStopDelay.withLock { $0 = max($0, delay) }
+                        if delay <= waited { shard.stop.giveUpSteps() }
+                    }
+                }
+                try await Task.sleep(for: .milliseconds(100))
+            }
         }
         var left = shards.count
         for await _ in ended {

@@ -1,4 +1,5 @@
 import ApusIdentifiers
+import ControlCore
 import PlacementCore
 
 extension ClusterMember {
@@ -19,14 +20,18 @@ extension ClusterMember {
         guard let life = await control.leave() else { return 0 }
         var owned = 0
         var seen: (version: MapVersion, at: ContinuousClock.Instant)?
-        await wait(limit) { [control] map in
+        var deadline = ContinuousClock.now + limit
+        let longest = limit + ControlDriver.tick * ControlClient.endingTicksMax
+        await wait(longest) { [control] map in
             owned = map.partitions.count { $0.owner == life }
             if seen?.version != map.version { seen = (map.version, .now) }
             let stands = seen.map { ContinuousClock.now - $0.at > Self.standstill } ?? false
             // Steps that run have their time.
             let isStuck = if stands { await !control.isHandingOver } else { false }
             let hasHeir = map.nodes.contains { $0.isUp && $0.id != life.node && $0.profile.weight > 0 }
-            return owned == 0 || !hasHeir || isStuck
+            // The time that steps have requested to finish does not count toward the limit.
+            if await control.isDelayingHandover { deadline = .now + limit }
+            return owned == 0 || !hasHeir || isStuck || ContinuousClock.now >= deadline
         }
         return owned
     }

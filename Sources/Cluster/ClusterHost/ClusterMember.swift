@@ -105,6 +105,8 @@ package protocol PartitionHost: Sendable {
     func handOver(_ partition: PartitionID, _ epoch: Epoch, _ request: HandoverRequest)
     /// Settles what is under way and closes the store.
     func stop() async throws
+    /// How much longer than usual `stop` may take, because running steps have requested it.
+    var stopDelay: Duration { get }
     /// Forgets everything, like a crash.
     func abandon()
 }
@@ -319,6 +321,7 @@ extension PartitionHost {
             }
             Task {
                 try? await Task.sleep(for: limit)
+                try? await Task.sleep(for: stopDelay)
                 once.resume(false)
             }
         }

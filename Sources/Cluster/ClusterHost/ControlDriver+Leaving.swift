@@ -29,6 +29,8 @@ extension ControlDriver {
     /// Whether partitions are on their way to others.
     var isHandingOver: Bool { client.isHandingOver }
 
+    var isDelayingHandover: Bool { client.isDelayingHandover }
+
     /// Lets another voter lead, if this one does.
     /// - Returns: whether there is another voter.
     func stopLeading() -> Bool {

@@ -62,7 +62,8 @@ extension ControlDriver {
         guard let map = server.state.map else { return }
         let decisions = controller?.tick(
             map, group: server.group, isLeader: server.isLeader && client.life != nil,
-            evidence: server.isLeader ? evidence : [:], unfit: server.isLeader ? server.unfit : [])
+            evidence: server.isLeader ? evidence : [:], unfit: server.isLeader ? server.unfit : [],
+            delaying: server.isLeader ? server.delayingHandover : [])
         for decision in decisions ?? [] {
             setup.logger.info("control plane leader decision: \(decision)")
             switch decision {
@@ -100,6 +101,10 @@ extension ControlDriver {
             setup.logger.error("cannot decode a message from node \(peer.node.rawValue): \(error)")
         }
         settle()
+    }
+
+    func delayHandover(_ partition: PartitionID, _ epoch: Epoch, upTo limit: Duration) {
+        take(client.handle(.delayHandover(partition, epoch, ticks: Int(limit / Self.tick))))
     }
 
     func readyToHandOver(_ partition: PartitionID, _ epoch: Epoch) {

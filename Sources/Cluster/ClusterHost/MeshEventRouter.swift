@@ -159,6 +159,14 @@ final class MeshEventRouter: Sendable {
                     guard let control else { return }
                     control.loop.post { control.assumeIsolated { $0.readyToHandOver(partition, epoch) } }
                 })
+            lines.host.handOver(
+                partition, epoch,
+                .watchDelay { [weak control] limit in
+                    guard let control else { return }
+                    control.loop.post {
+                        control.assumeIsolated { $0.delayHandover(partition, epoch, upTo: limit) }
+                    }
+                })
         case .insist: lines.host.handOver(partition, epoch, .insist)
         case .cancel: lines.host.handOver(partition, epoch, .cancel)
         }

@@ -25,6 +25,8 @@ struct HandoverProgress {
     var handover: Handover
     var state = State.ending
     var ticks = 0
+    /// The ticks that running steps have requested.
+    var delayTicks = 0
 }
 
 /// A planned change of owner, made by the owner itself: first its host comes to a step
@@ -33,10 +35,23 @@ struct HandoverProgress {
 extension ControlClient {
     /// Ticks that steps under way have until they are cut off.
     static let endingTicks = 100
+    /// The longest time that steps can request instead.
+    public static let endingTicksMax = 2_400
     /// Ticks for everything after that: the host's last records, and the grant. Nobody is served meanwhile.
     static let handoverTicks = 40
 
     public var isHandingOver: Bool { !handovers.isEmpty }
+
+    /// Whether a handover may take longer than usual, so that the leader must not grant without asking yet.
+    public var isDelayingHandover: Bool { handovers.values.contains { $0.delayTicks > Self.endingTicks } }
+
+    /// An older leader cannot be told to wait, so the request is ignored before format version 3.
+    mutating func delayHandover(_ partition: PartitionID, _ epoch: Epoch, _ ticks: Int) {
+        guard let map, map.formatVersion >= .v3, let progress = handovers[partition],
+            progress.handover.epoch == epoch, progress.state == .ending
+        else { return }
+        handovers[partition]?.delayTicks = min(ticks, Self.endingTicksMax)
+    }
 
     mutating func beginHandovers(_ wanted: [Handover], _ effects: inout [Effect]) {
         guard let life, let map else { return }
@@ -65,7 +80,7 @@ extension ControlClient {
             progress.ticks += 1
             handovers[partition] = progress
             switch progress.state {
-            case .ending where progress.ticks >= Self.endingTicks:
+            case .ending where progress.ticks >= max(Self.endingTicks, progress.delayTicks):
                 handovers[partition]?.state = .insisted
                 handovers[partition]?.ticks = 0
                 effects.append(.handOver(partition, progress.handover.epoch, .insist))

@@ -21,6 +21,8 @@ public struct ControlClient: Sendable {
         /// The host has come to a good place to stop in the partition: nothing of the epoch is under way, and
         /// nothing new is begun.
         case readyToHandOver(PartitionID, Epoch)
+        /// The steps that run in the partition have requested this many ticks from the start of its handover.
+        case delayHandover(PartitionID, Epoch, ticks: Int)
         /// Nothing that was sent to the peer will be answered.
         case gone(ControlPeer)
     }
@@ -158,6 +160,7 @@ public struct ControlClient: Sendable {
         case .changeVoters(let token, let change): ask(.voters(token), .voters(change), &effects)
         case .handOver(let wanted): beginHandovers(wanted, &effects)
         case .readyToHandOver(let partition, let epoch): finishHandover(partition, epoch, &effects)
+        case .delayHandover(let partition, let epoch, let ticks): delayHandover(partition, epoch, ticks)
         case .gone(let peer):
             for id in waiting.keys.sorted() where waiting[id]?.peer == peer { retry(id, &effects) }
         }
@@ -201,6 +204,8 @@ public struct ControlClient: Sendable {
         defer { ticks += 1 }
         guard isHeartbeatDue else { return }
         isUrgent = false
+        var condition = condition
+        condition.isDelayingHandover = isDelayingHandover
         let heartbeat = Heartbeat(
             life: life, condition: condition, complaints: complaints.sorted { $0.node < $1.node },
             silences: silences)

@@ -72,6 +72,8 @@ public struct ControlServer: Sendable {
 
     /// Nodes that should own nothing for now, by what they say themselves: about to end, or sick.
     public var unfit: Set<NodeID> { sessions.unfit }
+    /// The owners that wait for long steps before they hand a partition over.
+    public var delayingHandover: Set<NodeID> { sessions.delayingHandover }
 
     /// What speaks for nodes being down, as far as this voter knows.
     public func evidence() -> [NodeID: Evidence] {

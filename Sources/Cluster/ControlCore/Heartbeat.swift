@@ -41,6 +41,8 @@ public struct Heartbeat: Hashable, Sendable {
         public var health: UInt8
         /// It is about to end, and should own nothing any more.
         public var isLeaving: Bool
+        /// It waits for long steps before it hands a partition over. Needs format version 3.
+        public var isDelayingHandover = false
 
         public init(health: UInt8 = 0, isLeaving: Bool = false) {
             self.health = min(health, Self.healthMax)
@@ -72,7 +74,7 @@ extension ByteWriter {
         fixed(heartbeat.life.store.high)
         fixed(heartbeat.life.store.low)
         byte(heartbeat.condition.health)
-        bool(heartbeat.condition.isLeaving)
+        byte((heartbeat.condition.isLeaving ? 1 : 0) | (heartbeat.condition.isDelayingHandover ? 2 : 0))
         varint(heartbeat.complaints.count)
         for complaint in heartbeat.complaints {
             varint(complaint.node.rawValue)
@@ -96,7 +98,10 @@ extension ByteReader {
         guard health <= Heartbeat.Condition.healthMax else {
             throw .unknown(what: "health", value: UInt64(health))
         }
-        heartbeat.condition = Heartbeat.Condition(health: health, isLeaving: try bool())
+        let flags = try byte()
+        guard flags <= 3 else { throw .unknown(what: "heartbeat flags", value: UInt64(flags)) }
+        heartbeat.condition = Heartbeat.Condition(health: health, isLeaving: flags & 1 != 0)
+        heartbeat.condition.isDelayingHandover = flags & 2 != 0
         for _ in 0..<(try count("complaints", limit: Heartbeat.namesMax)) {
             let (node, incarnation) = try process()
             heartbeat.complaints.append(.init(node: node, incarnation: incarnation))

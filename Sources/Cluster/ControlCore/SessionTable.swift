@@ -62,6 +62,10 @@ struct SessionTable: Sendable {
             })
     }
 
+    var delayingHandover: Set<NodeID> {
+        Set(sessions.compactMap { $1.said?.condition.isDelayingHandover == true ? $0 : nil })
+    }
+
     /// For this voter's own heartbeats.
     var silences: [Heartbeat.Silence] {
         sessions.compactMap { node, session in

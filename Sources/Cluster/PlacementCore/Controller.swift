@@ -20,6 +20,8 @@ public struct Controller: Sendable {
         /// So long has an owner that is to be relieved until it has handed over, before the partition is
         /// granted to the other one all the same; a little longer than the owner gives itself.
         public var handoverTicks: UInt64 = 150
+        /// How much longer an owner may take while it reports that it waits for long steps.
+        public var handoverDelayTicksMax: UInt64 = 2_400
         /// Clusters of at least so many nodes have five voters.
         public var fiveVotersNodesMin = 10
         /// When nodes are declared down; nil if only an operator does that.
@@ -64,7 +66,7 @@ public struct Controller: Sendable {
     /// Partitions for which something is proposed: nothing more is before their entry has changed.
     private var pending: [PartitionID: (revision: Revision, until: UInt64)] = [:]
     /// Whose owners were asked to hand over, at which revision of the entry.
-    private var asked: [PartitionID: Revision] = [:]
+    private var asked: [PartitionID: (revision: Revision, at: UInt64)] = [:]
     private var pendingTargets: (version: MapVersion, until: UInt64)?
     private var nextPlanAt: UInt64 = 0
     private var knownUnfit: Set<NodeID> = []
@@ -87,12 +89,13 @@ public struct Controller: Sendable {
     ///   - map: what the leader has applied.
     ///   - evidence: what speaks for nodes being down.
     ///   - unfit: nodes that should own nothing for now.
+    ///   - delaying: owners that wait for long steps before they hand a partition over.
     ///   - reports: what is known of the logs of a partition's members; without any, the promotion is safe
     ///     all the same (R1, R4).
     /// - Returns: nothing on a voter that does not lead, which also forgets what it knew.
     public mutating func tick(
         _ map: ClusterMap, group: Group, isLeader: Bool, evidence: [NodeID: Evidence] = [:],
-        unfit: Set<NodeID> = [],
+        unfit: Set<NodeID> = [], delaying: Set<NodeID> = [],
         reports: (PartitionID) -> [LogReport] = { _ in [] }
     ) -> [Decision] {
         guard isLeader else {
@@ -102,7 +105,8 @@ public struct Controller: Sendable {
         now += 1
         watch(map)
         pending = pending.filter { isPending($0.key, in: map) }
-        asked = asked.filter { map[$0.key]?.revision == $0.value }
+        asked = asked.filter { map[$0.key]?.revision == $0.value.revision }
+        if !delaying.isEmpty { extendHandovers(of: delaying, in: map) }
         var decisions: [Decision] = []
         let (down, spared) = failures(map, group, evidence)
         if !down.isEmpty { decisions.append(.propose(down)) }
@@ -114,6 +118,14 @@ public struct Controller: Sendable {
         if !isOrphaned { decisions += plan(map, unfit) }
         if let decision = keepVoters(map, group) { decisions.append(decision) }
         return decisions
+    }
+
+    private mutating func extendHandovers(of owners: Set<NodeID>, in map: ClusterMap) {
+        for (partition, request) in asked {
+            guard let owner = map[partition]?.owner, owners.contains(owner.node) else { continue }
+            pending[partition]?.until =
+                min(now, request.at + settings.handoverDelayTicksMax) + settings.handoverTicks
+        }
     }
 
     private func isPending(_ id: PartitionID, in map: ClusterMap) -> Bool {
@@ -195,9 +207,9 @@ public struct Controller: Sendable {
     private mutating func handover(for move: Move, in map: ClusterMap) -> (owner: NodeID, Handover)? {
         guard case .promote(let successor) = move.kind, settings.handoverTicks > 0,
             let partition = map[move.partition], let owner = partition.owner, map.isLive(owner.replica),
-            asked[move.partition] != move.revision
+            asked[move.partition]?.revision != move.revision
         else { return nil }
-        asked[move.partition] = move.revision
+        asked[move.partition] = (move.revision, now)
         let handover = Handover(
             partition: move.partition, epoch: partition.epoch, revision: move.revision, successor: successor)
         return (owner.node, handover)

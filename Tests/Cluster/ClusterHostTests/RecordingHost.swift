@@ -152,6 +152,7 @@ final class RecordingHost: PartitionHost {
     }
 
     func stop() async throws { try store.close() }
+    var stopDelay: Duration { .zero }
     func abandon() {}
 }
 

@@ -2,6 +2,8 @@
 package enum HandoverRequest: Sendable {
     /// Stop gracefully, then call the closure once. It is never called if the epoch ends first.
     case begin(@Sendable () -> Void)
+    /// After `begin`, call the closure whenever the time changes that running steps have requested to finish.
+    case watchDelay(@Sendable (Duration) -> Void)
     /// Interrupt the work that is still running.
     case insist
     case cancel
@@ -16,6 +18,7 @@ final class Handover {
     private unowned let log: OwnedPartition
     private var onDone: (@Sendable () -> Void)?
     private var working = WorkingActors()
+    private var delayWatcher: (report: @Sendable (Duration) -> Void, last: Duration)?
 
     init(_ log: OwnedPartition) { self.log = log }
 
@@ -28,9 +31,11 @@ final class Handover {
             guard log.isServing else { return done() }
             onDone = done
             log.shard.partitions.handingOver.insert(log.id)
+        case .watchDelay(let report): if holdsSteps { delayWatcher = (report, .zero) }
         case .insist:
             if log.isServing, holdsSteps { unloadActors() }
         case .cancel:
+            delayWatcher = nil
             guard exchange(&onDone, with: nil) != nil else { return }
             for actor in log.actors.sorted { actor.run.beginHeldSteps() }
             if log.phase == .handingOver { log.resume() }
@@ -41,9 +46,15 @@ final class Handover {
     /// - Returns: whether the handover still waits for running work.
     func advance() -> Bool {
         guard log.isServing, holdsSteps else { return false }
-        guard working.haveFinished(among: { log.actors.sorted }) else { return true }
-        unloadActors()
-        return false
+        if working.haveFinished(among: { log.actors.sorted }) {
+            unloadActors()
+            return false
+        }
+        if let (report, last) = delayWatcher, case let delay = working.delay, delay != last {
+            delayWatcher = (report, delay)
+            report(delay)
+        }
+        return true
     }
 
     private func unloadActors() {

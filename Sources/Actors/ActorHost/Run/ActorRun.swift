@@ -30,6 +30,8 @@ struct ActorRun {
     /// The number of running effects.
     var attempts: Int { run.core.attempts }
     var runningSteps: [StepExecution] { run.steps.running }
+    /// The longest time that a running attempt has requested to finish before a handover.
+    var handoverDelay: Duration { runningSteps.map(\.handoverDelay).max() ?? .zero }
     var tasks: [Task<Void, Never>] { run.execution.tasks }
 
     // MARK: Lifecycle

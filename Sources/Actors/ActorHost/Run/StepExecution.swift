@@ -20,6 +20,10 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var beginning: UInt64 = 0
     /// The outcomes of the attempts up to this one are no longer needed.
     var abandoned: UInt64 = 0
+    /// Whether the running attempt has sent a heartbeat.
+    var hasHeartbeat = false
+    /// How long the running attempt may delay a handover.
+    var handoverDelay = Duration.zero
     /// The last attempt that is known to have trapped.
     var trappedAttempt: UInt64?
     /// The value of an effect that succeeded, if that value cannot be stored.
@@ -62,6 +66,16 @@ extension StepExecution: Guest {
     func trapped() { trappedAttempt = attempt }
 
     func lost(_ loss: GuestLoss, isTurn: Bool) { runner.attemptLost(self, loss) }
+}
+
+extension StepExecution: AttemptControl {
+    func heartbeat(attempt: Int) {
+        runner.run.host.executor.perform { self.runner.heartbeat(of: self, UInt64(attempt)) }
+    }
+
+    func delayHandover(upTo limit: Duration, attempt: Int) {
+        runner.run.host.executor.perform { if self.attempt == attempt { self.handoverDelay = limit } }
+    }
 }
 
 extension StepRequest {

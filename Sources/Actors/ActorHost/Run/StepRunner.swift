@@ -158,7 +158,7 @@ struct StepRunner {
     /// - Parameter post: runs a closure after the thread's current work.
     private func schedule(_ step: StepExecution, by post: (@escaping @Sendable () -> Void) -> Void) {
         let number = run.core.beginAttempt(step.ticket, at: run.now)
-        (step.attempt, step.isRunning) = (number, true)
+        (step.attempt, step.isRunning, step.hasHeartbeat, step.handoverDelay) = (number, true, false, .zero)
         run.host.report(.attemptStarted)
         // The effect may block its thread, which must not hold up the callers on this stack.
         post { step.runner.begin(step, number) }
@@ -168,10 +168,11 @@ struct StepRunner {
     /// Runs the effect on this thread until it first suspends. Most effects return before that.
     private func begin(_ step: StepExecution, _ number: UInt64) {
         guard isRunning(step, number) else { return }
-        let (attempt, executor) = (attempt(number, at: step.node), run.host.executor)
+        var attempt = attempt(number, at: step.node)
+        attempt.control = step
         let (effect, before) = (step.request.effect, run.host.settings.beforeEffect)
         step.beginning = number
-        let task = executor.admit(step) {
+        let task = run.host.executor.admit(step) {
             StepAttempt.run(attempt) {
                 Task.immediate(executorPreference: step) {
                     let result: Result<RecordedValue, any Error>
@@ -210,6 +211,13 @@ struct StepRunner {
         guard let timeout = step.request.timeout, isRunning(step, step.attempt) else { return }
         run.core.limitAttempt(step.ticket, to: timeout)
         run.host.arm()
+    }
+
+    /// The actor's timer may now fire before the deadline, and is set again then.
+    func heartbeat(of step: StepExecution, _ number: UInt64) {
+        guard let timeout = step.request.timeout, isRunning(step, number) else { return }
+        step.hasHeartbeat = true
+        run.core.limitAttempt(step.ticket, to: timeout, since: run.now)
     }
 
     // MARK: Success
@@ -323,7 +331,9 @@ struct StepRunner {
         for ticket in run.core.overdueSteps(at: time) {
             guard let step = run.state.steps.open[ticket], step.isRunning else { continue }
             abandonAttempt(of: step)
-            let message = "the attempt timed out after \(step.request.timeout.map { "\($0)" } ?? "")"
+            let message =
+                "the attempt timed out after \(step.request.timeout.map { "\($0)" } ?? "")"
+                + (step.hasHeartbeat ? " without progress" : "")
             attemptFailed(
                 step, FailureRecord(type: FailureRecord.timedOut, message: message), isTimeout: true)
             run.host.report(.attemptAbandoned(step))

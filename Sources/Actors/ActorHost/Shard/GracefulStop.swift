@@ -17,6 +17,9 @@ final class GracefulStop {
         if onStepsEnded != nil, working.haveFinished(among: { live.values }) { giveUpSteps() }
     }
 
+    /// The longest time that a running step has requested to finish.
+    var delay: Duration { working.delay }
+
     func giveUpSteps() { exchange(&onStepsEnded, with: nil)?() }
 
     /// Stores the state of every run, so that the next start counts no crash.

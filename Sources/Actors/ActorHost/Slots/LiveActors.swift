@@ -44,6 +44,9 @@ final class LiveActors {
 struct WorkingActors {
     private var working: [ActorSlot] = []
 
+    /// The longest time that a running step of these actors has requested to finish.
+    var delay: Duration { working.reduce(.zero) { max($0, $1.actor?.run.handoverDelay ?? .zero) } }
+
     /// Searches the whole group again only when the actors from the previous search have finished.
     mutating func haveFinished(among group: () -> [LiveActor]) -> Bool {
         working.removeAll { $0.actor?.isWorking != true }

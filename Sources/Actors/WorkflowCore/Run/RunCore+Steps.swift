@@ -176,10 +176,13 @@ extension RunCore {
         steps[ticket]?.beginAttempt(at: time) ?? 0
     }
 
-    /// Gives the running attempt its time, from its beginning on.
-    public mutating func limitAttempt(_ ticket: Ticket, to limit: Duration) {
+    /// Sets the timeout of the running attempt. A deadline never moves to an earlier time.
+    /// - Parameter heartbeat: when the attempt last reported progress; nil counts from its start.
+    public mutating func limitAttempt(_ ticket: Ticket, to limit: Duration, since heartbeat: Timestamp? = nil)
+    {
         guard let step = steps[ticket], step.phase == .running else { return }
-        steps[ticket]?.deadline = (Timestamp(rawValue: step.attemptStartedAt) + limit).rawValue
+        let start = heartbeat ?? Timestamp(rawValue: step.attemptStartedAt)
+        steps[ticket]?.deadline = max(step.deadline ?? 0, (start + limit).rawValue)
     }
 
     /// The attempts whose time is over, in the order of their tickets.

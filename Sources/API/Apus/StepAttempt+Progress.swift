@@ -1,0 +1,35 @@
+/// What a running attempt can ask of its host, from any thread. Calls for an attempt that has ended are
+/// ignored.
+package protocol AttemptControl: AnyObject, Sendable {
+    func heartbeat(attempt: Int)
+    func delayHandover(upTo limit: Duration, attempt: Int)
+}
+
+extension StepAttempt {
+    /// The longest time for which an attempt can delay a handover.
+    public static let handoverDelayMax = Duration.seconds(120)
+
+    /// Restarts the step's timeout, which then limits the time without progress instead of the whole attempt.
+    ///
+    /// ```swift
+    /// try await workflow.step("export", timeout: .seconds(30)) { attempt in
+    ///     for page in pages {
+    ///         try await upload(page)
+    ///         attempt.heartbeat()
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// A heartbeat is not stored, and is cheap enough to send for each token of a stream.
+    public func heartbeat() { control?.heartbeat(attempt: number) }
+
+    /// Asks for more than the usual five seconds to finish when the actor is moved or its node stops
+    /// gracefully.
+    ///
+    /// Use this for attempts that are expensive to repeat. While the node waits, it starts no other steps in
+    /// the same partition, but actions and messages continue.
+    /// - Parameter limit: The time from the start of the handover, up to ``handoverDelayMax``.
+    public func delayHandover(upTo limit: Duration) {
+        control?.delayHandover(upTo: min(limit, Self.handoverDelayMax), attempt: number)
+    }
+}
