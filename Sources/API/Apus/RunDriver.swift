@@ -228,7 +228,7 @@ package struct MessageFilter: Sendable {
     /// discarded.
     package var stopsAfter: UInt64?
 
-    init<Body: Decodable>(_ predicate: (@Sendable (Body) -> Bool)?, stopsAfter: UInt64? = nil) {
+    init<Body: Decodable & Sendable>(_ predicate: (@Sendable (Body) -> Bool)?, stopsAfter: UInt64? = nil) {
         self.stopsAfter = stopsAfter
         guard let predicate else { return }
         matches = { (try? PayloadCoding.decode(Body.self, from: $0)).map(predicate) ?? false }

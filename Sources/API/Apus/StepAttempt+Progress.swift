@@ -1,3 +1,5 @@
+import Synchronization
+
 /// What a running attempt can ask of its host, from any thread. Calls for an attempt that has ended are
 /// ignored.
 package protocol AttemptControl: AnyObject, Sendable {
@@ -30,6 +32,14 @@ extension StepAttempt {
     /// the same partition, but actions and messages continue.
     /// - Parameter limit: The time from the start of the handover, up to ``handoverDelayMax``.
     public func delayHandover(upTo limit: Duration) {
-        control?.delayHandover(upTo: min(limit, Self.handoverDelayMax), attempt: number)
+        let limit = min(max(limit, .zero), Self.handoverDelayMax)
+        Self.longestDelay.max(UInt32(limit.components.seconds), ordering: .relaxed)
+        control?.delayHandover(upTo: limit, attempt: number)
     }
+
+    private static let longestDelay = Atomic<UInt32>(0)
+
+    /// The longest delay that any attempt of this process has requested. A signal handler can read it even if
+    /// the shards are blocked.
+    package static var longestHandoverDelaySeconds: UInt32 { longestDelay.load(ordering: .relaxed) }
 }

@@ -1,3 +1,4 @@
+import Apus
 import CApusGuests
 import Dispatch
 
@@ -17,7 +18,7 @@ final class StopSignals: @unchecked Sendable {
     private let sources: [any DispatchSourceSignal]
 
     /// Above the sum of the timeouts of a graceful stop, and below the 45 seconds that the deployment files
-    /// allow.
+    /// allow. The time that steps have requested to finish is added.
     private static let secondsMax: UInt32 = 40
 
     init() {
@@ -34,7 +35,7 @@ final class StopSignals: @unchecked Sendable {
                 count += 1
                 if count > 1 { _exit(130) }
                 continuation.yield(name)
-                apus_process_set_deadline(Self.secondsMax)
+                apus_process_set_deadline(Self.secondsMax + StepAttempt.longestHandoverDelaySeconds)
                 DispatchQueue(label: "apus-deadline").async { apus_process_await_deadline() }
             }
             source.resume()

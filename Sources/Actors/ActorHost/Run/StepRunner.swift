@@ -169,7 +169,7 @@ struct StepRunner {
     private func begin(_ step: StepExecution, _ number: UInt64) {
         guard isRunning(step, number) else { return }
         var attempt = attempt(number, at: step.node)
-        attempt.control = step
+        (attempt.control, attempt.timeout) = (step, step.request.timeout)
         let (effect, before) = (step.request.effect, run.host.settings.beforeEffect)
         step.beginning = number
         let task = run.host.executor.admit(step) {
