@@ -13,7 +13,7 @@ FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Ide
 # Debug information makes the build of all tests much slower. A separate folder keeps `swift build` incremental.
 TEST_BUILD = --scratch-path .build-test -debug-info-format none \
 	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld)),-Xswiftc -use-ld=lld)
-DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata
+DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata zlib1g-dev
 
 # The second one is what Debian calls it.
 COMPOSE = $(shell docker compose version > /dev/null 2>&1 && echo docker compose || echo docker-compose)
@@ -30,7 +30,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 
 .DEFAULT_GOAL := help
 .PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist reference format clean
-.PHONY: test-fast test-upgrade test-product api-check docs
+.PHONY: test-fast test-model test-upgrade test-product api-check docs
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check check-apple
 
 help: ## List the targets
@@ -47,7 +47,8 @@ run: deps ## Run the demo: kill a busy node and verify that no data is lost
 	@.build/release/demo
 
 test: deps lint ## Check the style, build, and run all tests
-	@./Scripts/install-missing binutils curl python3
+	@./Scripts/install-missing binutils curl python3 python3-venv
+	./Scripts/python-env --check
 	python3 -B -m doctest Benchmarks/compare.py
 	swift build --build-tests $(TEST_BUILD)
 	./Scripts/count-instructions .build-test/debug
@@ -59,6 +60,10 @@ test-fast: deps ## Run only the pure test suites, in parallel
 test-product: deps ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \
 		APUS_PRODUCT_FEATURES=$(FEATURES) swift test --disable-xctest --no-parallel --filter '^ProductTests\.'
+
+test-model: deps ## Run a tool loop against a small real model in llama.cpp (downloads about 500 MB)
+	@./Scripts/install-missing curl python3-venv
+	./Scripts/test-model
 
 test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEASES: prebuilt programs)
 	@./Scripts/install-missing git python3
