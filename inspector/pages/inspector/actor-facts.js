@@ -64,7 +64,7 @@ export class ActorFacts extends View {
         h("ul", run.strikes.map(({ at, reason }) => h("li", `${clock(at, now)}: ${reason}`)))),
       run?.steering && h("section", h("h2", "Management commands"),
         h("ol.log", [...run.steering].reverse().map(({ at, by, command, outcome }) => h("li",
-          h("time", clock(at, now)), " ", h("b", by ?? "unknown"), ` ${command}: ${outcome}`)))))
+          h("time", clock(at, now)), " ", h("b", command), by && ` by ${by}`, `: ${outcome}`)))))
   }
 
   /** @param {number} now */

@@ -7,7 +7,7 @@ import { View } from "./view.js"
 import { brief, short } from "./words.js"
 
 /** Approximate character widths of a box's two lines, in pixels. */
-const characterWidth = { label: 7, caption: 5.8 }
+const characterWidth = { label: 7.4, caption: 6 }
 
 /**
  * The operations of a run as a graph. Properties: `tree`, the run; `selected`, the path of an operation;

@@ -18,7 +18,9 @@ export function parseMetrics(text, time) {
     sample.totals[name] = (sample.totals[name] ?? 0) + value
     if (name !== "apus_runs" || value === 0) continue
     const [, kind = ""] = labels.match(/\bkind="(.*?)"/) ?? []
-    const group = groupOf(labels.match(/\bstatus="(.*?)"/)?.[1])
+    // The node can count an active run under an earlier status, so active statuses are not told apart.
+    const exact = groupOf(labels.match(/\bstatus="(.*?)"/)?.[1])
+    const group = ["waiting", "retrying"].includes(exact) ? "running" : exact
     const counts = sample.runs.get(kind) ?? {}
     sample.runs.set(kind, { ...counts, [group]: (counts[group] ?? 0) + value })
   }

@@ -75,9 +75,10 @@ function kindRow([kind, counts]) {
     h("a.kind", { href: link({ query: { kind } }) }, kind),
     h("span.share", { "aria-hidden": "true" }, present.map(group =>
       h("span", { key: group, class: group, style: { "flex-grow": String(counts[group] / total) } }))),
-    h("span.counts", present.map(group =>
-      h("a", { key: group, class: group, href: link({ query: { kind, group } }) },
-        `${groups[group].icon} ${count(counts[group])} ${groups[group].title}`))))
+    h("span.counts", present.map(group => group === "running"
+      ? h("span.running", { key: group }, `${count(counts[group])} active`)
+      : h("a", { key: group, class: group, href: link({ query: { kind, group } }) },
+        `${count(counts[group])} ${groups[group].title}`))))
 }
 
 customElements.define("node-activity", NodeActivity)

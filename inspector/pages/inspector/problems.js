@@ -20,7 +20,7 @@ export const problemStatuses = ["failed", "stuck", "retrying"].flatMap(name => g
 export function causeOf({ kind, key, run }) {
   const text = run?.failure?.message ?? run?.reason ?? run?.waitingFor ?? ""
   const [, path = ""] = text.match(/\bstep "(.*?)"/s) ?? []
-  const step = path.replace(/#\d+/g, "#")
+  const step = path.replace(/\/#\d+/g, "")
   const error = run?.status === "retrying" ? ""
     : text.replace(/^step ".*?" failed after \d+ attempts?: /s, "")
   // Keys, IDs and amounts differ between runs with one cause. Three digits are probably an HTTP status.

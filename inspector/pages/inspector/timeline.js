@@ -76,7 +76,7 @@ export class RunTimeline extends View {
         ticks.map(({ place, label }) => h("span", { style: { left: percent(place) } }, label)),
         folds.map(({ from, to, label }) => h("span.folded", {
           title: `${label} of idle time, not to scale`, style: extent(from, to),
-        }, `⋯ ${label} ⋯`)))),
+        }, label)))),
       h("virtual-rows", {
         id: "operations", ".role": "tree", ".label": "Operations", ".rows": rows, ".selected": this.#current,
         ".prepare": seen => this.#measure(seen), ".draw": row => drawRow(row, this.#scale, now),

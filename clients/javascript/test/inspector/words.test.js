@@ -121,7 +121,7 @@ test("problems are grouped by kind, step and error, regardless of keys and IDs",
     failed("b", "mail", "POST /mail/b returned 503 (req-9)", 60),
     failed("d", "charge", "POST /mail/d returned 404")])
   assert.deepEqual(problems.map(({ step, actors, since }) => [step, actors.length, now - since]),
-    [["mail", 2, 60_000], ["mail", 1, 10_000], ["charge", 1, 10_000], ["jobs/#/mail", 1, 0]])
+    [["mail", 2, 60_000], ["mail", 1, 10_000], ["charge", 1, 10_000], ["jobs/mail", 1, 0]])
 })
 
 test("rates come from consecutive metrics, and a restart is not a negative rate", () => {
@@ -129,5 +129,5 @@ test("rates come from consecutive metrics, and a restart is not a negative rate"
     parseMetrics(["# HELP steps", `steps ${steps}`, 'apus_runs{kind="a",status="sleeping"} 2',
       'apus_runs{kind="a",status="waiting"} 3'].join("\n"), seconds * 1_000)
   assert.deepEqual(rates([sample(10, 0), sample(30, 2), sample(1, 4)], "steps"), [10, undefined])
-  assert.deepEqual([...sample(0, 0).runs], [["a", { waiting: 5 }]])
+  assert.deepEqual([...sample(0, 0).runs], [["a", { running: 5 }]])
 })
