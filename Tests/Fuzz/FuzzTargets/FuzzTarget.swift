@@ -22,7 +22,9 @@ public struct FuzzTarget: Sendable {
     }
 
     /// Every decoder of the house.
-    public static let all: [FuzzTarget] = [
+    public static let all = formats + models
+
+    private static let formats: [FuzzTarget] = [
         .journalRecord, .recordRun, .turnBody, .actorKeyPath, .uuidText, .checksumFraming,
         .historyEntry, .runRecord, .childCall, .clientFrame, .serverFrame, .replicationFrame,
         .snapshotMessage, .snapshotAnswer,
@@ -33,7 +35,7 @@ public struct FuzzTarget: Sendable {
         .actorMessage, .messageBatch, .batchResult, .messageStreams, .undeliveredMessage,
         .batchHeader, .controlEntry, .witness, .actorImage, .renewal, .identityFile, .keyCoding, .logScan,
         .jsonValue, .cbor, .jsonObject, .httpRoute, .knownActor, .messageAssembly, .operatorDocuments,
-        .routingMap, .eventStream, .openAIStream, .anthropicStream, .toolArguments,
+        .routingMap, .eventStream,
         .clusterEntry, .clusterState, .mapUpdate, .handovers, .raftMessage, .raftDisk,
         .consensusSeal, .controlRequest, .controlReply, .formatStatus,
         .meshStream, .meshHandshake, .membershipFile, .peersFile, .tokenBook, .joinDetails,

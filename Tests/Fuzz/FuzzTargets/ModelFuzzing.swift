@@ -1,6 +1,11 @@
 import ApusEventStream
+
+// `Scripts/fuzz` cannot compile these modules, because `Apus` depends on another package. Their targets run
+// only in the seeded tests.
+#if canImport(ApusModelWire)
 import ApusModelWire
 import ApusModels
+#endif
 
 extension FuzzTarget {
     static let eventStream = FuzzTarget(
@@ -12,6 +17,12 @@ extension FuzzTarget {
         let events = try? whole.parse(bytes)
         return events == (try? bytes.flatMap { try split.parse([$0]) }) ? nil : "chunking changes the events"
     }
+
+}
+
+#if canImport(ApusModelWire)
+extension FuzzTarget {
+    static let models = [openAIStream, anthropicStream, toolArguments]
 
     static let openAIStream = modelStream(
         "OpenAIStream", OpenAIDecoder(),
@@ -91,3 +102,8 @@ extension FuzzTarget {
         }
     }
 }
+#else
+extension FuzzTarget {
+    static let models: [FuzzTarget] = []
+}
+#endif
