@@ -1,3 +1,5 @@
+import Apus
+
 /// The reason that a request received no complete response. A step retries these errors.
 public enum HTTPCallError: Error, Hashable, Sendable, CustomStringConvertible {
     /// No connection was established, so the request was not executed.
@@ -14,4 +16,8 @@ public enum HTTPCallError: Error, Hashable, Sendable, CustomStringConvertible {
         case .timedOut: "the request timed out"
         }
     }
+}
+
+extension HTTPCallError: RetryAdvising {
+    public var retryAdvice: RetryAdvice { .byPolicy }
 }
