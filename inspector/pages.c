@@ -99,6 +99,9 @@ static const unsigned char apus_settings_js[] = {
 static const unsigned char apus_siphash_js[] = {
 #embed "pages/inspector/apus/siphash.js"
 };
+static const unsigned char apus_token_renewal_js[] = {
+#embed "pages/inspector/apus/token-renewal.js"
+};
 static const unsigned char apus_ui_message_js[] = {
 #embed "pages/inspector/apus/ui-message.js"
 };
@@ -248,6 +251,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/session.js", SCRIPT, apus_session_js),
     PAGE("/inspector/apus/settings.js", SCRIPT, apus_settings_js),
     PAGE("/inspector/apus/siphash.js", SCRIPT, apus_siphash_js),
+    PAGE("/inspector/apus/token-renewal.js", SCRIPT, apus_token_renewal_js),
     PAGE("/inspector/apus/ui-message.js", SCRIPT, apus_ui_message_js),
     PAGE("/inspector/bulk.js", SCRIPT, bulk_js),
     PAGE("/inspector/cluster-changes.js", SCRIPT, cluster_changes_js),

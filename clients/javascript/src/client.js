@@ -47,6 +47,7 @@ export class Client {
     this.#world = {
       clock: new Clock(), random: Math.random, settings, fetch: globalThis.fetch,
       WebSocket: WebSocket ?? globalThis.WebSocket, getToken: () => typeof token === "function" ? token() : token,
+      renewsToken: typeof token === "function",
       ...world,
     }
     /** How long a call may take that does not say. */

@@ -16,6 +16,7 @@ import { whyRefused } from "./refusal.js"
  * @property {any} WebSocket a class as browsers have it
  * @property {any} fetch
  * @property {TokenSource} [getToken] what lets the client in, at each connection
+ * @property {boolean} [renewsToken] whether `getToken` can return another token later
  */
 
 /** @typedef {import("../types/index.js").Status} Status */

@@ -1,4 +1,5 @@
 import { parse } from "./json.js"
+import { TokenRenewal } from "./token-renewal.js"
 
 /** The newest version of the protocol that this client speaks. */
 const version = 2
@@ -49,15 +50,17 @@ export class Link {
   /** When it was asked for a word that has not come. @type {number | undefined} */
   #askedAt
   #cancelTimer = () => {}
+  /** Present if the token comes from a function. @type {TokenRenewal | undefined} */
+  #renewal
 
   /**
    * @param {import("./places.js").Place} place
    * @param {string} session
    * @param {{ WebSocket: any, clock: import("./clock.js").Clock, settings: import("./settings.js").Settings,
-   *   getToken?: import("./connections.js").TokenSource }} world
+   *   getToken?: import("./connections.js").TokenSource, renewsToken?: boolean }} world
    * @param {LinkOwner} owner
    */
-  constructor(place, session, { WebSocket, clock, settings, getToken }, owner) {
+  constructor(place, session, { WebSocket, clock, settings, getToken, renewsToken }, owner) {
     this.place = place
     this.since = clock.now()
     /** When something was sent to an actor last. */
@@ -66,6 +69,7 @@ export class Link {
     this.#clock = clock
     this.#owner = owner
     this.settings = settings
+    if (renewsToken && getToken) this.#renewal = new TokenRenewal(frame => this.send(frame), clock, getToken)
     this.#cancelTimer = clock.after(settings.connect, () => this.#end())
     try {
       this.#socket = new WebSocket(place.url.socket, ["apus.v1.json"])
@@ -104,6 +108,7 @@ export class Link {
     if (this.phase === "gone") return
     const proof = token ? `,"token":${JSON.stringify(token)}` : ""
     this.send(`{"type":"hello","version":${version},"session":"${session}"${proof}}`)
+    if (token) this.#renewal?.present(token)
   }
 
   get isUsable() {
@@ -119,6 +124,7 @@ export class Link {
   close() {
     if (this.phase === "gone") return
     this.phase = "gone"
+    this.#renewal?.stop()
     this.#cancelTimer()
     if (!this.#socket) return
     // `onerror` stays: some sockets complain when they are closed before they were open.
@@ -140,6 +146,7 @@ export class Link {
     try { frame = parse(/** @type {string} */ (data)) } catch { return this.#end() }
     if (typeof frame?.type !== "string") return this.#end()
     if (this.phase !== "connecting") {
+      if (frame.id === 0 && frame.type !== "pong") return this.#renewal?.received(frame)
       this.isProven ||= frame.type === "reply" || frame.type === "value"
       return this.#owner.heard(this, frame)
     }

@@ -65,8 +65,8 @@ export interface ClientOptions {
    */
   direct?: boolean
   /**
-   * The access token. A function is called for each connection, so it can return a renewed token. It may be
-   * `async`.
+   * The access token. A function, which may be `async`, is called for each connection and again before the
+   * token expires.
    */
   token?: string | (() => string | undefined | PromiseLike<string | undefined>)
   /** A class as browsers have it. Node has one from version 22 on. */

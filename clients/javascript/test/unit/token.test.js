@@ -53,6 +53,27 @@ for (const first of ["map", "call", "subscribe"]) {
   })
 }
 
+test("a token is renewed on the open connection before it expires, also after a failure", async () => {
+  const world = new TestWorld({ heartbeat: 1e9 })
+  const tokens = [() => "first", () => Promise.reject(new Error("offline")), () => "unknown yet",
+    () => "second"]
+  const client = world.client(undefined, { token: () => tokens.shift()() })
+  client.connect()
+  world.last.welcome()
+  const expectRenewal = async (afterMs, token, reply) => {
+    await world.clock.pass(afterMs)
+    assert.equal(world.last.take("ping")?.token, token)
+    if (reply) world.last.say({ id: 0, ...reply })
+  }
+  await expectRenewal(0, "first", { type: "reply", document: { expiresInMs: 600_000 } })
+  await expectRenewal(480_000, undefined)
+  await expectRenewal(60_000, "unknown yet", { type: "error", error: unauthenticated })
+  await expectRenewal(30_000, "second", { type: "reply", document: {} })
+  await expectRenewal(3_600_000, undefined)
+  assert.deepEqual([client.status, world.sockets.length], ["connected", 1])
+  client.close()
+})
+
 test("an actor that rejects one call does not deny the client", async () => {
   const world = new TestWorld()
   const client = world.client()
