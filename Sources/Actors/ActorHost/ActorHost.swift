@@ -150,8 +150,7 @@ public final class ActorHost: ActorService {
             return nil
         }
         return ActorError(
-            "standstill", "\(standing.executor.name) is blocked; see the node's log for details",
-            group: "node")
+            .nodeStandstill, "\(standing.executor.name) is blocked; see the node's log for details")
     }
 
     @discardableResult

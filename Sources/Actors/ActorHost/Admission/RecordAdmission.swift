@@ -152,7 +152,7 @@ extension ActorError {
 
     /// The format version that a `cluster.upgrade_pending` error waits for; nil for other errors.
     var awaitedVersion: FormatVersion? {
-        guard group == "cluster", code == "upgrade_pending" else { return nil }
+        guard self.is(.upgradePending) else { return nil }
         return metadata["version"].flatMap { UInt8($0) }.map(FormatVersion.init)
     }
 

@@ -201,10 +201,9 @@ extension LiveActor: Guest {
 extension ActorError {
     /// The code that was asked for has ended in the middle.
     static let codeTrapped = ActorError(
-        "code_trapped",
+        .codeTrapped,
         """
         the actor's code trapped or blocked its thread, and its changes were discarded; see the node's \
         log for details
-        """,
-        group: "actor")
+        """)
 }

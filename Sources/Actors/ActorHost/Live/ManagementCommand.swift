@@ -93,7 +93,7 @@ struct ManagementCommand {
     /// Recovers a failed or stalled run, and releases a quarantined actor.
     private func recover(_ commands: RunCommands) throws -> String? {
         if let parking, parking.cause == .byHand {
-            throw ActorError("parked", "\(parking.reason); release it first", group: "actor")
+            throw ActorError(.actorParked, "\(parking.reason); release it first")
         }
         if let unreadable = actor.unreadable, parking == nil { throw unreadable }
         let recovery = try commands.recover()

@@ -114,6 +114,6 @@ extension TurnOperation {
 
 extension ActorError {
     static func destroyed(_ address: ActorAddress) -> ActorError {
-        ActorError("destroyed", "actor \(address) was destroyed", group: "actor")
+        ActorError(.actorDestroyed, "actor \(address) was destroyed")
     }
 }

@@ -182,7 +182,7 @@ final class Inbox {
         }
         guard case .send(let queue, _, _) = message.content else { return .failed }
         throw ActorError(
-            "full", "queue \"\(queue)\" stayed full for \(shard.settings.fullQueuePatience)", group: "queue")
+            .queueFull, "queue \"\(queue)\" stayed full for \(shard.settings.fullQueuePatience)")
     }
 
     /// Returns an error for a message that can never be processed, so that its stream continues.

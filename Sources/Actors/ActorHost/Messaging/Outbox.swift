@@ -146,7 +146,6 @@ final class Outbox {
 extension ActorError {
     static func outboxFull(_ target: ActorAddress) -> ActorError {
         ActorError(
-            "full", "too many messages are queued for the partition of \(target); retry later",
-            group: "outbox")
+            .outboxFull, "too many messages are queued for the partition of \(target); retry later")
     }
 }

@@ -96,7 +96,7 @@ extension TurnHost {
 
 extension ActorError {
     static let tooManyMessages = ActorError(
-        "too_many", "a turn can send at most \(QueuePart.messagesPerRecordMax) messages", group: "message",
+        .tooManyMessages, "a turn can send at most \(QueuePart.messagesPerRecordMax) messages",
         metadata: ["limit": String(QueuePart.messagesPerRecordMax)])
     static let tooMuchMessageData = tooLarge("the data sent by one turn", limit: RecordedValue.bytesMax)
 }

@@ -257,8 +257,7 @@ final class QueuePart: ActorPart {
             let expired = time > span ? mailbox.expire(queue, before: time - span) : []
             guard !expired.isEmpty else { continue }
             let error = ActorError(
-                "message_expired", "the message expired after \(retention) in queue \"\(queue)\"",
-                group: "queue")
+                .messageExpired, "the message expired after \(retention) in queue \"\(queue)\"")
             for message in expired {
                 let deletion = TurnOperation.delete(.message, id: TurnOperation.itemID(message.number))
                 host.addToCommit([deletion] + answer(message.requester, .failure(error), host))

@@ -52,8 +52,8 @@ final class SchedulePart: ActorPart {
             }
             do { try book.check(schedule, besides: names) } catch {
                 throw ActorError(
-                    "too_many", "an actor can have at most \(ScheduleBook.schedulesMax) schedules",
-                    group: "schedule", metadata: ["limit": String(ScheduleBook.schedulesMax)])
+                    .tooManySchedules, "an actor can have at most \(ScheduleBook.schedulesMax) schedules",
+                    metadata: ["limit": String(ScheduleBook.schedulesMax)])
             }
             try checkTimeZone(of: schedule, host)
             names.insert(Array(schedule.name.utf8))
@@ -65,7 +65,7 @@ final class SchedulePart: ActorPart {
         let (rule, stored) = (schedule.rule, book[schedule.name]?.rule)
         guard let zone = rule.timeZone, rule != stored else { return }
         do { if zone != stored?.timeZone { try rule.rejectAbbreviation() } } catch {
-            throw ActorError("invalid", error.description, group: "schedule")
+            throw ActorError(.scheduleInvalid, error.description)
         }
         guard host.admission.version >= .v3 || rule.isSupportedBeforeVersion3 else {
             throw .upgradePending("the schedule \"\(rule.description)\" in time zone \(zone)", needs: .v3)

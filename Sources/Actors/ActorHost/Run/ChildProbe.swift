@@ -26,7 +26,7 @@ final class ChildProbe: Sendable {
             let status = try? JSONDecoder().decode(Description.self, from: Data(document.bytes)).run?.status
             note(child, hasEnded: RunStatus.allCases.contains { $0.hasEnded && $0.name == status })
         case .failure(let error):
-            note(child, hasEnded: wasCreated && (error.group, error.code) == ("actor", "not_found"))
+            note(child, hasEnded: wasCreated && error.is(.actorNotFound))
         case .success: note(child, hasEnded: false)
         }
     }
