@@ -18,7 +18,7 @@ import SQLValues
 ///     }
 /// }
 /// ```
-public protocol DurableActor: Sendable {
+public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// The actor's durable data, up to 1 MiB of JSON.
     associatedtype State: DurableState = NoState
     /// The value that a caller can pass when it creates the actor.
@@ -30,6 +30,8 @@ public protocol DurableActor: Sendable {
     associatedtype RunOutput = NoOutput
     /// The result of `authorize`: a `Bool`, or nothing if the method rejects requests by throwing.
     associatedtype AuthorizeOutput = NoAuthorization
+    /// The result of an asynchronous `authorize`.
+    associatedtype AsyncAuthorizeOutput = NoAuthorization
     /// The result type of `onCancel`. It is inferred; declare `onCancel` without a result.
     associatedtype CancelOutput = NoCancelHandler
     /// The result type of `onRequest`. It is inferred; return an ``ActorHTTPResponse``.
@@ -86,6 +88,10 @@ public protocol DurableActor: Sendable {
     /// runs before the actor is created or woken, so it cannot read state. It is not called for other actors
     /// or for tokens with the `operate` scope.
     func authorize(_ caller: Caller, _ request: AccessRequest) throws -> AuthorizeOutput
+    /// The asynchronous form of `authorize`, which can consult another service for up to five seconds.
+    ///
+    /// Implement only one of the two forms.
+    func authorize(_ caller: Caller, _ request: AccessRequest) async throws -> AsyncAuthorizeOutput
 
     /// The actor's workflow, which starts when the actor is created.
     ///

@@ -1,25 +1,58 @@
 import AccessCore
 
 /// The `authorize` of a kind, without its types.
-package typealias AuthorizeRule = @Sendable (Caller, AccessRequest) throws -> Bool
+package enum AuthorizeRule: Sendable {
+    case synchronous(@Sendable (Caller, AccessRequest) throws -> Bool)
+    case asynchronous(@Sendable (Caller, AccessRequest) async throws -> Bool)
+}
 
 extension KindDefinition {
     var authorize: AuthorizeRule? {
-        guard Definition.AuthorizeOutput.self != NoAuthorization.self else { return nil }
-        return { [definition] caller, request in
-            let output = try definition.authorize(caller, request)
-            return Definition.AuthorizeOutput.self == Void.self || output as? Bool == true
+        if Definition.AuthorizeOutput.self != NoAuthorization.self {
+            return .synchronous { [definition] in
+                Self.allows(try definition.authorize($0, $1) as Definition.AuthorizeOutput)
+            }
+        }
+        guard Definition.AsyncAuthorizeOutput.self != NoAuthorization.self else { return nil }
+        return .asynchronous { [definition] in
+            Self.allows(try await definition.authorize($0, $1) as Definition.AsyncAuthorizeOutput)
         }
     }
 
-    /// A sentence if the kind has an `authorize` that Swift does not take for the requirement.
+    private static func allows<Output>(_ output: Output) -> Bool {
+        Output.self == Void.self || output as? Bool == true
+    }
+
+    /// A warning about a method named `authorize` that mentions neither `Caller` nor `AccessRequest`, and so may
+    /// have another purpose.
     var authorizeSlips: [String] {
         guard authorize == nil, UncalledMethods.exists("authorize", in: Definition.self) else { return [] }
-        return [
-            """
-            \(name): `authorize` has the wrong signature and would never be called; write `func \
-            authorize(_ caller: Caller, _ request: AccessRequest) throws -> Bool`
-            """
-        ]
+        return [AuthorizeUnfit(kind: name).description]
+    }
+}
+
+/// A kind has an `authorize` that would not protect it.
+package struct AuthorizeUnfit: Error, Hashable, CustomStringConvertible {
+    let kind: String
+
+    package var description: String {
+        """
+        \(kind): `authorize` has the wrong signature and would never be called; write `func \
+        authorize(_ caller: Caller, _ request: AccessRequest) throws -> Bool`, with or without `async`
+        """
+    }
+
+    static func check<Definition: DurableActor>(_: Definition, kind: String) throws(Self) {
+        let output = Definition.AsyncAuthorizeOutput.self
+        let isFit =
+            if output != NoAuthorization.self {
+                ([Bool.self, Bool?.self, Void.self, Never.self] as [Any.Type]).contains { $0 == output }
+            } else {
+                Definition._AuthorizeMiss.self == NoAuthorization.self
+                    && Definition._MutatingAuthorizeOutput.self == NoAuthorization.self
+                    && !UncalledMethods.exists(
+                        "authorize", in: Definition.self, mentioning: ["AccessCore", "6CallerV"])
+            }
+        guard isFit else { throw Self(kind: kind) }
     }
 }

@@ -36,8 +36,10 @@ enum UncalledMethods {
     }
 
     /// Whether the type is known to have a method of that name.
-    static func exists(_ method: String, in type: Any.Type) -> Bool {
-        mangledName(of: type).map { !methods(of: $0, "\(method.count)\(method)").isEmpty } ?? false
+    /// - Parameter parts: the mangled signature must contain one of them; nil for any signature.
+    static func exists(_ method: String, in type: Any.Type, mentioning parts: [String]? = nil) -> Bool {
+        let signatures = mangledName(of: type).map { methods(of: $0, "\(method.count)\(method)") } ?? []
+        return signatures.contains { signature in parts?.contains { signature.contains($0) } ?? true }
     }
 
     private static let isDebugBuild = _isDebugAssertConfiguration()

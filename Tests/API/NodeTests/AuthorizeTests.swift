@@ -1,3 +1,4 @@
+import ActorHost
 import Apus
 import ApusClient
 import ApusIdentifiers
@@ -41,13 +42,31 @@ private struct Vault: DurableActor {
     }
 }
 
+private struct Archive: DurableActor {
+    let entered = AsyncStream<Void>.makeStream()
+
+    func authorize(_ caller: Caller, _ request: AccessRequest) async throws -> Bool {
+        try await Task.sleep(for: .milliseconds(1))
+        switch request.key.parts[0] {
+        case "trap": return request.key.parts[1].isEmpty
+        case "locked": throw ActorError("locked", "for nobody")
+        case "broken": throw CancellationError()
+        case "waits": return await entered.stream.first { true } != nil
+        case "enters":
+            entered.continuation.yield()
+            return true
+        case let owner: return owner == caller.name
+        }
+    }
+}
+
 private struct Porch: DurableActor {}
 
-private struct House: Registry { let diary = Diary(), vault = Vault(), porch = Porch() }
+private struct House: Registry { let diary = Diary(), vault = Vault(), porch = Porch(), archive = Archive() }
 
 @Suite("Kinds that decide who may use them", .timeLimit(.minutes(2)))
 struct AuthorizeTests {
-    private struct Lab {
+    private struct Lab: Sendable {
         var port: Int
         var tokens = ["operator": String(repeating: "k", count: 40)]
 
@@ -116,6 +135,33 @@ struct AuthorizeTests {
                 #expect(try await lab.refusal("bob", .GET, query)?.code == code)
             }
         }
+    }
+
+    @Test func anAsynchronousCheckDecidesAndFailsClosed() async throws {
+        try await withLab { (lab) async throws in
+            let codes = [
+                "ann": nil, "bob": "forbidden", "locked": "locked", "broken": "forbidden",
+                "trap": "forbidden",
+            ]
+            for (key, code) in codes.sorted(by: { $0.key < $1.key }) {
+                #expect(try await lab.refusal("ann", .PUT, "/archive/" + key)?.code == code, "\(key)")
+            }
+            // The first check finishes only if the second one can run while it is suspended.
+            async let waiting = lab.refusal("ann", .PUT, "/archive/waits")
+            #expect(try await lab.refusal("bob", .PUT, "/archive/enters") == nil)
+            #expect(try await waiting == nil)
+        }
+    }
+
+    @Test func anAsynchronousCheckThatNeverEndsIsRejected() async throws {
+        let kind = try #require(try RegistryReader.kinds(of: House()).last)
+        let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        let authorizer = try #require(Authorizer(kind, logger: logger, timeout: .milliseconds(20)))
+        let request = AccessRequest(key: try ActorKey(["waits"]), operation: .create)
+        let rejection = await withCheckedContinuation { continuation in
+            authorizer.ask(Caller(name: "ann"), request) { continuation.resume(returning: $0) }
+        }
+        #expect(rejection?.code == "forbidden")
     }
 
     @Test func aCallerPastTheLimitIsNotAskedAbout() async throws {

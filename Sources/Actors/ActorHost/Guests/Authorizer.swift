@@ -8,11 +8,64 @@ import Synchronization
 
 /// Runs the `authorize` of one kind on a thread of its own, so that a trap or an endless loop in it refuses a
 /// request and stops neither connections nor shards. The threads end when no request comes.
+///
+/// An asynchronous `authorize` runs on the same thread between its suspension points, with the same protection.
 package final class Authorizer: Sendable {
     private struct Question: Sendable {
         var caller: Caller
         var request: AccessRequest
         var reply: @Sendable (ActorError?) -> Void
+        /// The next piece of an asynchronous decision; nil for a new question.
+        var job: (UnownedJob, Decision)?
+    }
+
+    /// One call of an asynchronous `authorize`, and the executor of its task.
+    private final class Decision: TaskExecutor {
+        private let authorizer: Authorizer
+        private let question: Question
+        /// nil once the question is answered.
+        private let tasks = Mutex<[Task<Void, Never>]?>([])
+
+        init(_ question: Question, _ authorizer: Authorizer) {
+            (self.question, self.authorizer) = (question, authorizer)
+        }
+
+        func start(_ rule: @escaping @Sendable (Caller, AccessRequest) async throws -> Bool) {
+            let decision = Task(executorPreference: self) { [self] in
+                do {
+                    finish(try await rule(question.caller, question.request) ? nil : authorizer.rejection)
+                } catch let error as ActorError { finish(error) } catch {
+                    finish(authorizer.failure, because: "failed: \(error)")
+                }
+            }
+            let timer = Task { [self] in
+                guard (try? await Task.sleep(for: authorizer.timeout)) != nil else { return }
+                finish(authorizer.failure, because: "took longer than \(authorizer.timeout)")
+            }
+            // The task cannot have finished: its first job waits for this thread.
+            tasks.withLock { $0? = [timer, decision] }
+        }
+
+        func enqueue(_ job: consuming ExecutorJob) {
+            var next = question
+            (next.job, next.reply) = ((UnownedJob(job), self), { self.finish($0) })
+            authorizer.enqueue(next)
+        }
+
+        private func finish(_ rejection: ActorError?, because problem: String? = nil) {
+            guard let tasks = tasks.withLock({ $0.take() }) else { return }
+            if let problem { authorizer.logger.error("`authorize` of \(authorizer.kind) \(problem)") }
+            question.reply(rejection)
+            tasks.first?.cancel()
+            // Cancellation handlers are user code, which must not run on the caller's thread.
+            if problem != nil, let decision = tasks.last { Canceller.shared.cancel(decision) }
+        }
+    }
+
+    private enum Verdict {
+        case decided(ActorError?)
+        /// A `Decision` sends the reply.
+        case pending
     }
 
     private struct State {
@@ -47,12 +100,14 @@ package final class Authorizer: Sendable {
     private let kind: String
     private let rule: AuthorizeRule
     private let logger: Logger
+    private let timeout: Duration
     private let state = Mutex(State())
 
+    /// - Parameter timeout: the limit for an asynchronous decision.
     /// - Returns: nil for a kind without `authorize`.
-    package init?(_ kind: any ActorKindDefinition, logger: Logger) {
+    package init?(_ kind: any ActorKindDefinition, logger: Logger, timeout: Duration = .seconds(5)) {
         guard let rule = kind.authorize else { return nil }
-        (self.kind, self.rule, self.logger) = (kind.name, rule, logger)
+        (self.kind, self.rule, self.logger, self.timeout) = (kind.name, rule, logger, timeout)
         apus_guests_install()
     }
 
@@ -60,8 +115,12 @@ package final class Authorizer: Sendable {
     package func ask(
         _ caller: Caller, _ request: AccessRequest, _ reply: @escaping @Sendable (ActorError?) -> Void
     ) {
+        enqueue(Question(caller: caller, request: request, reply: reply))
+    }
+
+    private func enqueue(_ question: Question) {
         state.withLock { state in
-            state.questions.append(Question(caller: caller, request: request, reply: reply))
+            state.questions.append(question)
             if let worker = state.worker { worker.parker.unpark() } else { state.worker = startWorker() }
         }
     }
@@ -87,7 +146,7 @@ package final class Authorizer: Sendable {
             let isBarred =
                 lost[next.caller.name, default: 0] >= Self.lostByCallerMax
                 || lost.values.reduce(0, +) >= Self.lostMax
-            let refusal = isBarred ? failure : decide(next, on: thread)
+            let verdict = isBarred ? .decided(failure) : decide(next, on: thread)
             let answered = state.withLock { state -> Question? in
                 guard state.worker === worker else {
                     // It was slow, and has cost no thread after all.
@@ -98,26 +157,30 @@ package final class Authorizer: Sendable {
                 state.answered += 1
                 return state.questions.popFirst()
             }
-            answered?.reply(refusal)
+            if case .decided(let rejection) = verdict { answered?.reply(rejection) }
         }
     }
 
     private func decide(
         _ question: Question, on thread: UnsafeMutablePointer<apus_guest_thread>
-    ) -> ActorError? {
+    ) -> Verdict {
         thread.pointee.visit = 1
         defer { thread.pointee.visit = 0 }
         do {
-            if try rule(question.caller, question.request) { return nil }
-            return ActorError(
-                "forbidden", "kind \(kind) does not authorize this caller to make this request",
-                group: "access")
-        } catch let error as ActorError { return error } catch {
+            switch (rule, question.job) {
+            case (.synchronous(let rule), _):
+                return .decided(try rule(question.caller, question.request) ? nil : rejection)
+            case (.asynchronous(let rule), nil): Decision(question, self).start(rule)
+            case (.asynchronous, let (job, decision)?):
+                job.runSynchronously(on: decision.asUnownedTaskExecutor())
+            }
+            return .pending
+        } catch let error as ActorError { return .decided(error) } catch {
             // The description of an error is users' code, the log is not.
             let text = "\(error)"
             thread.pointee.visit = 0
             logger.error("`authorize` of \(kind) failed: \(text)")
-            return failure
+            return .decided(failure)
         }
     }
 
@@ -151,6 +214,10 @@ package final class Authorizer: Sendable {
             }
             return question.reply(failure)
         }
+    }
+
+    private var rejection: ActorError {
+        ActorError(.forbidden, "kind \(kind) does not authorize this caller to make this request")
     }
 
     private var failure: ActorError {

@@ -1,0 +1,75 @@
+import AccessCore
+
+/// Detects methods that resemble ``DurableActor``'s `authorize`. Do not use this protocol.
+///
+/// Swift accepts a method with a slightly wrong signature without a warning, and an optimized build removes it,
+/// so the kind would silently allow every request. Each likely mistake is therefore a requirement here. If a
+/// kind implements one, the compiler infers an associated type from it, and the node refuses to start.
+public protocol _AuthorizeNearMisses {
+    associatedtype _AuthorizeMiss = NoAuthorization
+    associatedtype _AuthorizeExtra = NoAuthorization
+    associatedtype _MutatingAuthorizeOutput = NoAuthorization
+
+    /// A correct `authorize` and its default implementation satisfy this requirement too.
+    mutating func authorize(_: Caller, _: AccessRequest) async throws -> _MutatingAuthorizeOutput
+
+    func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(_: Caller, request: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(caller: Caller, _: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(_: Caller, for _: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(_: Caller, to _: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(_: AccessRequest, _: Caller) async throws -> _AuthorizeMiss
+    func authorize(request: AccessRequest, caller: Caller) async throws -> _AuthorizeMiss
+    func authorize(_: Caller?, _: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(_: Caller, _: String) async throws -> _AuthorizeMiss
+    func authorize(_: Caller) async throws -> _AuthorizeMiss
+    func authorize(caller: Caller) async throws -> _AuthorizeMiss
+    func authorize(_: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(request: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(_: inout _AuthorizeExtra, _: Caller, _: AccessRequest) async throws -> _AuthorizeMiss
+    func authorize(_: Caller, _: AccessRequest, _: _AuthorizeExtra) async throws -> _AuthorizeMiss
+    func authorize(_: Caller, _: AccessRequest, state: _AuthorizeExtra) async throws -> _AuthorizeMiss
+    func authorise(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss
+    func onAuthorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss
+    static func authorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss
+    static func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss
+}
+
+/// Implementations that match every `_AuthorizeMiss`, so that they infer nothing.
+extension _AuthorizeNearMisses {
+    public func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
+        throw Unused()
+    }
+    public func authorize(_: Caller, request: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(caller: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: Caller, for _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: Caller, to _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: AccessRequest, _: Caller) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(request: AccessRequest, caller: Caller) async throws -> _AuthorizeMiss {
+        throw Unused()
+    }
+    public func authorize(_: Caller?, _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: Caller, _: String) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: Caller) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(caller: Caller) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(request: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(
+        _: inout _AuthorizeExtra, _: Caller, _: AccessRequest
+    ) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: Caller, _: AccessRequest, _: _AuthorizeExtra) async throws -> _AuthorizeMiss {
+        throw Unused()
+    }
+    public func authorize(_: Caller, _: AccessRequest, state: _AuthorizeExtra) async throws -> _AuthorizeMiss
+    { throw Unused() }
+    public func authorise(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func onAuthorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public static func authorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss {
+        throw Unused()
+    }
+    public static func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
+        throw Unused()
+    }
+}
+
+private struct Unused: Error {}

@@ -1,0 +1,59 @@
+import Apus
+import Testing
+
+// These types are private, so the search of a debug build's symbols cannot find their methods. The tests
+// therefore see what a release build sees.
+
+private struct Labelled: DurableActor {
+    func authorize(caller: Caller, request: AccessRequest) -> Bool { false }
+}
+private struct Swapped: DurableActor { func authorize(_: AccessRequest, _: Caller) async throws {} }
+private struct Short: DurableActor { func authorize(_: Caller) -> Bool { false } }
+private struct Long: DurableActor {
+    func authorize(_: inout Turn<Self>, _: Caller, _: AccessRequest) throws {}
+}
+private struct Mutating: DurableActor {
+    mutating func authorize(_: Caller, _: AccessRequest) -> Bool { false }
+}
+private struct Static: DurableActor { static func authorize(_: Caller, _: AccessRequest) -> Bool { false } }
+private struct British: DurableActor { func authorise(_: Caller, _: AccessRequest) -> Bool { false } }
+private struct Wordy: DurableActor { func authorize(_: Caller, _: AccessRequest) async -> String { "no" } }
+
+private struct Open: DurableActor {}
+private struct Payment: DurableActor { func authorize(_ cents: Int) -> Bool { cents < 100 } }
+private struct WithHelper: DurableActor {
+    func authorize(_ caller: Caller, _: AccessRequest) -> Bool { authorize(caller) }
+    func authorize(_ caller: Caller) -> Bool { caller.name != nil }
+}
+private protocol Guarded: DurableActor {}
+extension Guarded { fileprivate func authorize(_: Caller, _: AccessRequest) async throws {} }
+private struct Inherited: Guarded {}
+
+/// Not private: only the search of symbols finds this signature.
+struct UnusualAuthorize: DurableActor { func authorize(who: Caller, wants: AccessRequest) -> Bool { false } }
+
+@Suite("Signatures of authorize")
+struct AuthorizeSignatureTests {
+    private struct Kinds: Registry { var kind: any DurableActor = Open() }
+
+    private func read(_ kind: any DurableActor) throws -> any ActorKindDefinition {
+        try #require(try RegistryReader.kinds(of: Kinds(kind: kind)).first)
+    }
+
+    @Test("A near miss stops the node")
+    func nearMisses() {
+        var kinds: [any DurableActor] = [
+            Labelled(), Swapped(), Short(), Long(), Mutating(), Static(), British(), Wordy(),
+        ]
+        #if DEBUG && os(Linux)
+        kinds.append(UnusualAuthorize())
+        #endif
+        for kind in kinds { #expect(throws: AuthorizeUnfit.self, "\(type(of: kind))") { try read(kind) } }
+    }
+
+    @Test("Correct and unrelated methods are accepted")
+    func accepted() throws {
+        let kinds: [any DurableActor] = [Open(), Payment(), WithHelper(), Inherited()]
+        #expect(try kinds.map { try read($0).authorize != nil } == [false, false, true, true])
+    }
+}
