@@ -33,6 +33,13 @@ package enum OpenAPIText {
         return (try? encoder.encode(document)).map(Array.init) ?? []
     }
 
+    /// The JSON Schema of one type.
+    package static func write(schemaOf shape: TypeShape) -> [UInt8] {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return (try? encoder.encode(schema(shape))).map(Array.init) ?? Array("{}".utf8)
+    }
+
     // MARK: Requests
 
     private static let key: JSON = [

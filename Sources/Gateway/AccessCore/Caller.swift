@@ -43,6 +43,11 @@ public struct Caller: Hashable, Sendable {
         self.grant = grant
     }
 
+    /// Whether the token covers at least some actors of a kind.
+    package func covers(kind: String) -> Bool {
+        grant.map { $0.kinds.isEmpty || $0.kinds.contains(kind) } ?? true
+    }
+
     /// - Parameter actor: nil: what concerns all actors of a kind, or none.
     public func may(_ scope: AccessScopes, at actor: ActorAddress?, kind: String? = nil) -> Bool {
         guard scopes.isSuperset(of: scope) else { return false }

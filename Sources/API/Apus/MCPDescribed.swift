@@ -1,0 +1,13 @@
+/// A kind that describes its operations to the models that use them as MCP tools.
+///
+/// ```swift
+/// extension Order: MCPDescribed {
+///     var toolDescriptions: [String: String] {
+///         ["run": "Charges and ships an order.", "refund": "Refunds an amount in cents."]
+///     }
+/// }
+/// ```
+public protocol MCPDescribed {
+    /// The descriptions, by the name of an action or a queue, or by `run`.
+    var toolDescriptions: [String: String] { get }
+}
