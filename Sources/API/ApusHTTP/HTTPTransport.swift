@@ -90,8 +90,10 @@ final class HTTPTransport: Sendable {
     private func client(_ key: ClientKey) -> HTTPClient {
         clients.withLock { clients in
             if let client = clients[key] { return client }
+            // With several event loops, the body is written after a thread hop. An error response that arrives
+            // during the hop, such as an early 401, is then reported as `bodyLengthMismatch`.
             let client = HTTPClient(
-                eventLoopGroup: MultiThreadedEventLoopGroup.singleton,
+                eventLoopGroup: MultiThreadedEventLoopGroup.singleton.next(),
                 configuration: settings.configuration(proxy: key.proxy))
             clients[key] = client
             return client

@@ -41,9 +41,13 @@ public enum KeywordResponder {
         return spaced.split { !$0.isLetter }.filter { $0.count > 3 }
     }
 
+    private static func words(of text: Substring) -> [Substring] {
+        text.split { !$0.isLetter && !$0.isNumber && $0 != "-" }
+    }
+
     /// Returns a value that matches a schema, using words and numbers from the prompt.
     private static func example(of schema: RawJSON, named name: String, _ prompt: String) -> RawJSON {
-        let words = prompt.split { !$0.isLetter && !$0.isNumber && $0 != "-" }
+        let words = Self.words(of: prompt[...])
         if let choices = schema["enum"]?.elements {
             return choices.first { words.contains($0.string?[...] ?? "") } ?? choices.first ?? .null
         }
@@ -57,9 +61,9 @@ public enum KeywordResponder {
         case "boolean": return true
         default:
             // A name or an ID, such as "Paris" or "A-17", unless the member is free text.
-            let term = words.dropFirst().last {
-                $0.count > 1 && $0.contains { $0.isUppercase || $0.isNumber }
-            }
+            let sentences = prompt.split { ".?!".contains($0) }
+            let term = sentences.flatMap { Self.words(of: $0).dropFirst() }
+                .first { $0.count > 1 && $0.contains { $0.isUppercase || $0.isNumber } }
             let isFreeText = ["text", "note", "fact", "reason", "message", "query", "task"].contains(name)
             return .string(isFreeText ? prompt : String(term ?? words.last ?? ""))
         }

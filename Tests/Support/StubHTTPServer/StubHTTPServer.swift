@@ -18,6 +18,7 @@ public final class StubHTTPServer: Sendable {
         let total = Atomic(0)
     }
 
+    public let port: Int
     private let listener: any Channel
     private let connections: Connections
 
@@ -42,9 +43,8 @@ public final class StubHTTPServer: Sendable {
                 }
             }
             .bind(host: host, port: port).get()
+        self.port = listener.localAddress?.port ?? port
     }
-
-    public var port: Int { listener.localAddress?.port ?? 0 }
 
     public var url: String { "http://127.0.0.1:\(port)" }
 
