@@ -184,7 +184,7 @@ let package = Package(
             [
                 "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "ScheduleCore", "StreamCore",
                 "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CApusAllocator",
-                "CApusGuests",
+                "CApusGuests", "ReplyChannels",
                 "TimeZones", deque, heap, logging,
             ]),
 
@@ -252,7 +252,9 @@ let package = Package(
             ]),
         authoring("ApusModels", ["Apus", "ClientProtocol", "DeclaredTypes"]),
         authoring("ApusModelWire", ["Apus", "ApusEventStream", "ApusModels"]),
-        client("ApusClient", ["Apus", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),
+        client(
+            "ApusClient",
+            ["Apus", "StreamCore", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),
         host(
             "ApusHTTP", in: "API",
             ["Apus", "ApusEventStream", "ClientProtocol", "HTTPCalls", "SQLValues", deque, httpClient] + nio),
@@ -382,10 +384,11 @@ let package = Package(
         tests(of: "WorkflowCore", in: "Actors"),
         tests(of: "MailboxCore", in: "Actors"),
         tests(of: "ScheduleCore", in: "Actors", ["TimeZones"]),
+        tests(of: "StreamCore", in: "Actors", ["ClientProtocol"]),
         tests(
             of: "ActorHost", in: "Actors",
             [
-                "ReplyChannels",
+                "ReplyChannels", "StreamCore",
                 "Apus", "WorkflowTrials", "RogueActors", "PartitionStore", "ClientProtocol", "MailboxCore",
                 "WorkflowCore", "DeclaredTypes", "TestAids", "ScheduleCore", "TimeZones", logging,
             ]),
@@ -458,7 +461,7 @@ let package = Package(
         tests(
             "ProductTests", in: "API",
             [
-                "ApusClient",
+                "ApusClient", "ReplyChannels", "StreamCore",
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "HTTPCalls",
                 "MeshProtocol", "MeshTransport", "NodeAssembly", "OperatorCommands", "TestAids", logging,
                 arguments,
@@ -507,6 +510,7 @@ let package = Package(
                 "PartitionStore", "ActorHost", "ClientGateway", "OperatorCommands", "ReplicationCore",
                 "PlacementCore", "ConsensusCore", "ControlCore", "ConsensusStore", "MembershipCore",
                 "MeshProtocol", "MeshTransport", "ClusterMembership", "ClusterHost", "TimeZones",
+                "StreamCore",
                 "ApusEventStream", "ApusModelWire", "ApusModels",
             ], path: "Tests/Fuzz/FuzzTargets", swiftSettings: house),
         tests("FuzzTests", in: "Fuzz", ["FuzzTargets"]),

@@ -3,7 +3,6 @@ import ApusIdentifiers
 import ClientProtocol
 import DeclaredTypes
 import SQLValues
-import StreamCore
 import Synchronization
 import TimeAndChance
 import WorkflowCore
@@ -61,7 +60,9 @@ package protocol ActorKindDefinition: Sendable {
     func validate(input: [UInt8]) throws(ActorError)
     /// The same for the input of an action.
     func validate(input: [UInt8], of action: String) throws(ActorError)
-    func makeInstance(key: ActorKey, database: any DatabaseSource) -> any ActorInstance
+    func makeInstance(
+        key: ActorKey, database: any DatabaseSource, streams: any StreamSource
+    ) -> any ActorInstance
     var migrations: [SQL] { get }
     /// Whether the kind declares `onCancel`.
     var handlesCancellation: Bool { get }
@@ -252,8 +253,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
 
     func validate(input: [UInt8], of action: String) throws(ActorError) { try validators[action]?(input) }
 
-    func makeInstance(key: ActorKey, database: any DatabaseSource) -> any ActorInstance {
-        TypedInstance(self, key: key, database: database, streams: NoStreams())
+    func makeInstance(
+        key: ActorKey, database: any DatabaseSource, streams: any StreamSource
+    ) -> any ActorInstance {
+        TypedInstance(self, key: key, database: database, streams: streams)
     }
 }
 

@@ -2,6 +2,7 @@ import AccessCore
 import ApusIdentifiers
 import ClientProtocol
 import SQLValues
+import StreamCore
 import TimeAndChance
 
 /// A named entry point that can await other work between its turns. Inside an actor, write `AsyncAction`.
@@ -189,6 +190,8 @@ package protocol ActionDriver: AnyObject, Sendable {
     ) async throws -> OperationResult
     /// Reads the actor's database after its latest turn; comes when that turn is committed.
     @concurrent func rows(_ sql: SQL) async throws -> [SQLRow]
+    /// Starts to read one of the actor's durable streams. The closure returns the JSON of each event.
+    func readStream(_ request: StreamRequest) -> () async throws -> Payload?
     /// Asks another actor; the output as JSON.
     @concurrent func call(_ call: OutgoingCall) async throws -> [UInt8]
 }

@@ -121,9 +121,16 @@ extension StepAttempt {
     /// The call does not wait for the value to commit, unless storage has fallen behind. Readers receive the
     /// value after its commit, and are notified if the attempt is abandoned.
     /// - Throws: `CancellationError` if the attempt no longer runs, or ``Unretryable`` if the stream was
-    ///   finished or the value exceeds 256 KiB.
+    ///   finished, or the value cannot be encoded or exceeds 256 KiB.
     public func emit<Value>(_ value: Value, to stream: DurableStream<Value>) async throws {
-        throw Unretryable("the step cannot write to stream \"\(stream.name)\"")
+        guard let control else {
+            throw Unretryable("cannot write to stream \"\(stream.name)\" outside of a step")
+        }
+        let json: [UInt8]
+        do { json = try PayloadCoding.encode(value) } catch {
+            throw Unretryable("the value for stream \"\(stream.name)\" cannot be stored: \(error)")
+        }
+        try await control.emit(json, to: stream.settings, attempt: number)
     }
 }
 
@@ -134,13 +141,10 @@ extension ActionContext {
     ///   - position: Where to start.
     ///   - waits: Whether to wait for a stream that does not exist yet, instead of throwing
     ///     `stream.not_found`.
-    public func read<Value>(
-        _ stream: DurableStream<Value>, from position: StreamPosition = .beginning, waits: Bool = true
+    public func events<Value>(
+        of stream: DurableStream<Value>, from position: StreamPosition = .beginning, waits: Bool = true
     ) -> StreamEvents<Value> {
-        StreamEvents { { throw ActorError.streamNotFound(stream.name) } }
+        let request = StreamRequest(name: stream.name, position: position, waits: waits)
+        return StreamEvents { [driver] in driver.readStream(request) }
     }
-}
-
-final class NoStreams: StreamSource {
-    func snapshot() -> (book: StreamBook, fetch: StreamLog.Fetch) { (StreamBook(seed: 0), { _, _ in [] }) }
 }

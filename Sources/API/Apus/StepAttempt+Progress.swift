@@ -1,3 +1,4 @@
+import StreamCore
 import Synchronization
 
 /// What a running attempt can ask of its host, from any thread. Calls for an attempt that has ended are
@@ -5,6 +6,8 @@ import Synchronization
 package protocol AttemptControl: AnyObject, Sendable {
     func heartbeat(attempt: Int)
     func delayHandover(upTo limit: Duration, attempt: Int)
+    /// Appends JSON to a stream. Throws if the attempt has ended.
+    @concurrent func emit(_ value: [UInt8], to stream: StreamSettings, attempt: Int) async throws
 }
 
 extension StepAttempt {

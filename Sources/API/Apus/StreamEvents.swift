@@ -6,7 +6,7 @@ import StreamCore
 /// Each iteration is a separate reader, which ends when you leave the loop or cancel the task.
 ///
 /// ```swift
-/// for try await event in writer.read(Writer.story) {
+/// for try await event in writer.events(of: Writer.story) {
 ///     if let word = event.value { print(word) }
 /// }
 /// ```
@@ -19,12 +19,16 @@ public struct StreamEvents<Value: Codable & Sendable>: AsyncSequence, Sendable {
     package init(_ open: @escaping @Sendable () -> Next) { self.open = open }
 
     public struct AsyncIterator: AsyncIteratorProtocol {
-        fileprivate let source: Next
+        fileprivate var source: Next?
 
         public mutating func next() async throws -> StreamEvent<Value>? {
-            while let json = try await source() {
+            // The final event or an error drops the source, which ends its request.
+            guard let current = source.take() else { return nil }
+            while let json = try await current() {
                 guard let entry = try StreamEntry.parse(json.bytes) else { continue }
-                return try entry.map { try PayloadCoding.decode(Value.self, from: $0) }
+                let event = try entry.map { try PayloadCoding.decode(Value.self, from: $0) }
+                if !event.isEnd { source = current }
+                return event
             }
             return nil
         }

@@ -3,24 +3,23 @@ import ClientProtocol
 extension ActorError {
     package static func streamExpired(_ name: String) -> ActorError {
         ActorError(
-            "expired", "stream \"\(name)\" no longer retains the requested events", group: "stream",
+            .streamExpired, "stream \"\(name)\" no longer retains the requested events",
             metadata: ["reason": "retention"])
     }
 
     package static func unknownOffset(in name: String) -> ActorError {
         ActorError(
-            "expired",
+            .streamExpired,
             "the offset does not belong to stream \"\(name)\"; the stream was deleted, restored or replaced",
-            group: "stream", metadata: ["reason": "unknown_offset"])
+            metadata: ["reason": "unknown_offset"])
     }
 
     package static func streamNotFound(_ name: String) -> ActorError {
-        ActorError("not_found", "stream \"\(name)\" does not exist", group: "stream")
+        ActorError(.streamNotFound, "stream \"\(name)\" does not exist")
     }
 
     static func streamEnded(_ name: String) -> ActorError {
         ActorError(
-            "ended", "stream \"\(name)\" has ended; use another name, or call `turn.open` first",
-            group: "stream")
+            .streamEnded, "stream \"\(name)\" has ended; use another name, or call `turn.open` first")
     }
 }

@@ -47,10 +47,8 @@ package struct StreamBook: Sendable {
     private var writers: [Writer: [String: Int]] = [:]
     private var operations: [TurnOperation] = []
     private var changed: Set<String> = []
-    private let seed: UInt64
 
-    /// - Parameter seed: distinguishes the offsets of new streams from those of an earlier actor.
-    package init(seed: UInt64) { self.seed = seed }
+    package init() {}
 
     /// Reads the streams from the state store. Attempts that were running at a crash are abandoned.
     package mutating func load(_ fetch: StreamLog.Fetch) throws {
@@ -82,6 +80,9 @@ package struct StreamBook: Sendable {
     package mutating func committed(_ marks: Marks) {
         for (name, offset) in marks where isCurrent(offset, in: name) { streams[name]?.committed = offset }
     }
+
+    /// Makes all events visible to readers.
+    package mutating func commitAll() { committed(streams.mapValues(\.header.last)) }
 
     /// Frees the events up to the marks, which are committed and in the state store.
     package mutating func applied(_ marks: Marks) {
@@ -134,7 +135,7 @@ package struct StreamBook: Sendable {
             let count = openCount ?? streams.values.count { $0.header.state == .open }
             guard count < Self.streamsMax || state == .open else {
                 throw ActorError(
-                    "too_many", "an actor can have at most \(Self.streamsMax) open streams", group: "message",
+                    .tooManyMessages, "an actor can have at most \(Self.streamsMax) open streams",
                     metadata: ["limit": String(Self.streamsMax)])
             }
             openCount = count + (isOpen ? 1 : 0) - (state == .open ? 1 : 0)
@@ -143,15 +144,11 @@ package struct StreamBook: Sendable {
 
     package static func check(name: String) throws(ActorError) {
         guard name.isEmpty || name.utf8.count > nameBytesMax else { return }
-        throw ActorError(
-            "validation_error",
-            "a stream's name must have 1 to \(nameBytesMax) bytes, not \(name.utf8.count)",
-            group: "actor", metadata: ["field": "name"])
+        throw .validation(
+            "a stream's name must have 1 to \(nameBytesMax) bytes, not \(name.utf8.count)", field: "name")
     }
 
     // MARK: Steps
-
-    package var hasWriters: Bool { !writers.isEmpty }
 
     /// Appends a value of a running attempt.
     package mutating func emit(
@@ -205,8 +202,12 @@ package struct StreamBook: Sendable {
     }
 
     /// Continues the streams of a run that is recovered or rewound, and abandons the rewound attempts.
-    /// - Parameter isRewound: whether the step with this path will run again.
-    package mutating func resume(_ fetch: StreamLog.Fetch, isRewound: (String) -> Bool) throws {
+    /// - Parameter paths: the operations that will run again. Steps inside them run again too.
+    package mutating func resume(_ fetch: StreamLog.Fetch, discarding paths: Set<String>) throws {
+        func isRewound(_ step: String) -> Bool {
+            paths.contains(step)
+                || step.indices.contains { step[$0] == "/" && paths.contains(String(step[..<$0])) }
+        }
         var rewound: [String: [Int]] = [:]
         for (name, log) in streams where [.open, .endedWithRun].contains(log.header.state) {
             rewound[name] = try log.contents(after: nil, fetch).attempts
@@ -260,7 +261,7 @@ package struct StreamBook: Sendable {
         // Indices and attempts continue after those of every other stream, so that nothing that refers to an
         // evicted stream can match a new stream with the same name.
         let index = number <= Self.streamsMax ? 0 : headers.lazy.map(\.last.index).max() ?? 0
-        let hash = XXH64.hash(StreamHeader.id(name: settings.name), seed: seed &+ number)
+        let hash = XXH64.hash(StreamHeader.id(name: settings.name), seed: number)
         var header = StreamHeader(
             settings, number: number,
             start: StreamOffset(index: index, checksum: UInt32(truncatingIfNeeded: hash)))

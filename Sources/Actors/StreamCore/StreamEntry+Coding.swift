@@ -122,7 +122,7 @@ extension StreamEntry {
 
     /// Parses an event. Returns nil for a type of event that a newer release added.
     package static func parse(_ json: [UInt8]) throws(ActorError) -> StreamEntry? {
-        let malformed = ActorError("unreadable_reply", "the stream event is malformed", group: "internal")
+        let malformed = ActorError(.unreadableReply, "the stream event is malformed")
         guard let members = try? JSONSlice.members(of: json.span) else { throw malformed }
         func text(_ name: String) throws(ActorError) -> String {
             guard let text = members[name]?.string(in: json.span) else { throw malformed }

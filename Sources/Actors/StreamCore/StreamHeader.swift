@@ -123,13 +123,18 @@ package struct StreamHeader: Hashable, Sendable {
         (header.oldest, header.last) = (try .read(from: &reader), try .read(from: &reader))
         (header.state, header.endedAt) = (state, try reader.varint())
         for _ in 0..<(try reader.count("the segments of a stream", limit: reader.remaining)) {
-            header.segments.append(Segment(last: try .read(from: &reader), byteCount: try reader.int()))
+            let last = try StreamOffset.read(from: &reader)
+            header.segments.append(
+                Segment(last: last, byteCount: try reader.count("a segment", limit: 1 << 30)))
         }
         header.attemptCount = try reader.int()
         for _ in 0..<(try reader.count("the attempts of a stream", limit: reader.remaining)) {
             header.running.append(try reader.int())
         }
         try reader.finish()
+        guard max(header.start.index, header.oldest.index) <= header.last.index else {
+            throw .invalid("a stream starts after its last event")
+        }
         return header
     }
 }

@@ -77,6 +77,7 @@ package struct StreamLog: Sendable {
         let (from, through) = (header.id(ofEvent: header.oldest.index), header.id(ofEvent: offset.index))
         operations.append(.deleteRange(.stream, from: from, through: through))
         header.oldest = offset
+        forget(through: min(offset.index, committed.index))
         header.segments.removeAll { $0.last.index <= offset.index }
         storeHeader(&operations)
     }
@@ -86,7 +87,7 @@ package struct StreamLog: Sendable {
         operations.append(.put(.stream, id: StreamHeader.id(name: header.settings.name), header.encoded()))
     }
 
-    /// Frees the memory of events that the state store has.
+    /// Frees the memory of events that the state store has, or that were deleted.
     mutating func forget(through index: UInt64) {
         recent.removeFirst(recent.firstIndex { $0.offset.index > index } ?? recent.count)
     }

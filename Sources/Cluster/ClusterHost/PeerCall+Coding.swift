@@ -33,6 +33,8 @@ extension ByteWriter {
         case .history: byte(4)
         case .previousHistory:
             self.operation(.action(ActorRequest.Operation.previousHistoryAction, input: .null))
+        case .readStream(let input):
+            self.operation(.action(ActorRequest.Operation.readStreamAction, input: input))
         case .awaitRun: self.operation(.action(ActorRequest.Operation.awaitRunAction, input: .null))
         case .firings: self.operation(.action(ActorRequest.Operation.firingsAction, input: .null))
         case .savedRun: self.operation(.action(ActorRequest.Operation.savedRunAction, input: .null))

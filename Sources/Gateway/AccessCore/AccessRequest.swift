@@ -10,7 +10,7 @@ public struct AccessRequest: Hashable, Sendable {
         case action(String)
         /// Sends a message to a queue, with or without waiting for its completion.
         case send(queue: String)
-        /// Subscribes to an event.
+        /// Subscribes to the event, or reads the durable stream, of that name.
         case subscribe(event: String)
         /// Waits for what the run returns.
         case awaitRun

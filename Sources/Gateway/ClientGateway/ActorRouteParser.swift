@@ -70,6 +70,12 @@ struct ActorRouteParser {
                     method, ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
             }
             return .actor(address, .request(target: target))
+        case ("streams", 2):
+            try allow("GET", "HEAD")
+            guard let waits = Bool(parameter("wait") ?? "true") else {
+                throw .init(error: .validation("wait must be true or false", field: "wait"))
+            }
+            return .actor(address, .readStream(try Self.name(route), from: parameter("from"), waits: waits))
         case ("history", 1):
             try allow("GET", "HEAD")
             if parameter("form") == "stored" { return .actor(address, .savedRun) }

@@ -208,6 +208,8 @@ final class HTTPExchange {
         case .firings: operation = .firings
         case .savedRun: operation = .savedRun
         case .awaitRun: operation = .awaitRun
+        case .readStream(let name, let from, let waits):
+            operation = .readStream(ActorRequest.Operation.streamInput(name: name, from: from, waits: waits))
         case .destroy: operation = .destroy
         case .action(let name):
             operation = .init(calling: name, input: try payload(field: "input") ?? .null)
@@ -237,6 +239,8 @@ final class HTTPExchange {
         switch route {
         case .success(.actor(_, .steer)), .success(.actor(_, .database)), .success(.databaseUnlessActor):
             return HTTPAnswer(status: .ok, body: outcome.bytes)
+        // The reader already has the final event. This status stops an `EventSource` from reconnecting.
+        case .success(.actor(_, .readStream)): return HTTPAnswer(status: .noContent, body: [])
         default:
             var answer = HTTPAnswer(reply)
             answer.body = WrittenDate.asText(answer.body)

@@ -7,6 +7,7 @@ package enum HTTPRoute: Hashable {
         case getOrCreate, describe, destroy, history, previousHistory, savedRun, firings, awaitRun
         case action(String)
         case queue(String)
+        case readStream(String, from: String?, waits: Bool)
         /// A request for `onRequest`, with its path and query below the actor's prefix.
         case request(target: String)
         /// One of `Steering.names`.

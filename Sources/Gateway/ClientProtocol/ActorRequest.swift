@@ -45,6 +45,8 @@ public struct ActorRequest: Sendable {
         /// is complete already; nil: as long as the caller stays.
         case request(
             queue: String, body: Payload, timeoutMillis: UInt64?, options: MessageOptions = MessageOptions())
+        /// Reads a durable stream as a streamed reply. Never wakes or creates the actor.
+        case readStream(Payload)
         /// Ends the actor and deletes its data.
         case destroy
         /// Does to the actor or its run what an operator wants. Answered with an output, a `SteeringOutcome`.

@@ -269,6 +269,15 @@ extension ActorError.Code {
     /// The action returns a stream, and the client asked for a single value.
     public static let streamRequired = Self(
         "stream.required", 400, "Call it as a stream, with a client that supports streams.")
+    /// A durable stream no longer has the events after the offset. `metadata.reason` is `retention`, or
+    /// `unknown_offset` if the stream was deleted, restored or replaced.
+    public static let streamExpired = Self(
+        "stream.expired", 410, "Read the actor's stored result, or start again from the oldest event.")
+    /// The durable stream does not exist, and the reader chose not to wait for it.
+    public static let streamNotFound = Self(
+        "stream.not_found", 404, "Check the name, or wait for the stream.")
+    /// A turn wrote to a durable stream that was finished. The turn changed nothing.
+    public static let streamEnded = Self("stream.ended", 409, "Use another name, or call `turn.open` first.")
     /// A failover or a lost connection interrupted a stream whose last value had no position.
     public static let streamInterrupted = Self(
         "stream.interrupted", 503, retry: .later,
@@ -290,6 +299,7 @@ extension ActorError.Code {
         notMember, notOwner, actorMoved, nodeUnavailable, nodeCutOff, nodeStandstill, backupBusy,
         clusterUnavailable, upgradePending, invalidClusterCommand, clusterCommandRefused,
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,
-        unknownPartition, unknownJoinToken, streamRequired, streamInterrupted,
+        unknownPartition, unknownJoinToken, streamRequired, streamInterrupted, streamExpired, streamNotFound,
+        streamEnded,
     ]
 }

@@ -44,7 +44,7 @@ extension ActorRequest.Operation {
     /// Whether the reply can have many values.
     package var mayStream: Bool {
         switch self {
-        case .action, .http: true
+        case .action, .http, .readStream: true
         default: false
         }
     }
@@ -58,6 +58,7 @@ extension ActorRequest.Operation {
         case .send, .request: .init("send", .call, .creates, .needsIdentity, needsCode: true)
         case .describe, .history, .previousHistory, .savedRun, .firings:
             .init("read", .read, .never, .readOnly)
+        case .readStream: .init("read stream", .call, .never, .readOnly)
         case .awaitRun: .init("await", .call, .watches, .readOnly)
         case .destroy: .init("destroy", .operate, .wakes, .needsIdentity)
         case .steer(let command):

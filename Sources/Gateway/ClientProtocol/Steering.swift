@@ -196,12 +196,24 @@ extension ActorRequest.Operation {
     public static let savedRunAction = "apus:saved-run"
     public static let firingsAction = "apus:firings"
     public static let awaitRunAction = "apus:await-run"
+    public static let readStreamAction = "apus:stream"
     /// The name under which runs ask for `getOrCreate`.
     public static let startAction = "apus:start"
 
     /// Whether runs may ask for that at another actor, whatever its kind.
     public static func isForRuns(_ action: String) -> Bool {
         [awaitRunAction, startAction, Steering(.cancel(undoing: false), by: "").action].contains(action)
+    }
+
+    /// The input of `readStreamAction`.
+    package static func streamInput(name: String, from position: String?, waits: Bool) -> Payload {
+        var json = JSONText()
+        json.object { json in
+            json.member("name") { $0.string(name) }
+            if let position { json.member("from") { $0.string(position) } }
+            if !waits { json.member("wait") { $0.raw("false") } }
+        }
+        return Payload(json.bytes)
     }
 
     /// The operation that a call of an action stands for.
@@ -214,6 +226,8 @@ extension ActorRequest.Operation {
             self = .firings
         } else if action == Self.awaitRunAction {
             self = .awaitRun
+        } else if action == Self.readStreamAction {
+            self = .readStream(input)
         } else if action == Self.startAction {
             self = .getOrCreate(input: input == .null ? nil : input)
         } else if let steering = Steering(action: action, input: input) {

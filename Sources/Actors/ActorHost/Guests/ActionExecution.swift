@@ -4,6 +4,7 @@ import ByteCoding
 import ClientProtocol
 import Logging
 import MailboxCore
+import StreamCore
 import TimeAndChance
 import WorkflowCore
 
@@ -89,6 +90,13 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
         try await onShard { [actor, action] call in
             actor.whenFree { actor.parts.actions.read(sql, for: action, actor, call.resume) }
         }
+    }
+
+    func readStream(_ request: StreamRequest) -> () async throws -> Payload? {
+        let reader = LocalStreamReader(request, of: actor.address) { [actor] request, reply in
+            actor.shard.executor.perform { actor.shard.ask(request, reply) }
+        }
+        return { try await reader.next() }
     }
 
     @concurrent func call(_ outgoing: OutgoingCall) async throws -> [UInt8] {

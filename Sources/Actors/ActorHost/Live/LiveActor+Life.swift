@@ -16,7 +16,7 @@ extension LiveActor {
         let time = now
         let parent: ParentLink? = if case .request(let request) = shard.caller { request.parent } else { nil }
         run.create(parent: parent)
-        instance = enter(.state) { kind.makeInstance(key: address.key, database: database) }
+        instance = enter(.state) { kind.makeInstance(key: address.key, database: database, streams: streams) }
         let caller =
             if case .request(let request) = shard.caller { request.request.context } else {
                 nil as RequestContext?

@@ -88,7 +88,7 @@ extension LiveActor {
         if lifecycle.isCommandOnly, let refusal = lifecycle.rejection { return setParked(stored, refusal) }
         do {
             instance = try enter(.state) {
-                let made = kind.makeInstance(key: address.key, database: database)
+                let made = kind.makeInstance(key: address.key, database: database, streams: streams)
                 try made.restore(state: stored.state)
                 return made
             }

@@ -5,6 +5,7 @@ import ClientProtocol
 import Logging
 import MailboxCore
 import PartitionStore
+import StreamCore
 import TimeAndChance
 import WorkflowCore
 
@@ -66,6 +67,14 @@ extension LiveActor: StreamingHost {
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask {
         ActionExecution(action, input: input, of: self)
     }
+}
+
+extension LiveActor: StreamHost {
+    var streams: StreamPart { parts.streams }
+    var appliedPosition: LogPosition { shard.store.appliedPosition(of: partition) }
+
+    func streamsAdvanced() { log.streamReaders.advance(address) }
+    func streamsDestroyed(_ book: StreamBook) { log.streamReaders.destroyed(address, book) }
 }
 
 extension LiveActor: QueueHost {
@@ -164,6 +173,10 @@ private struct StoredItems: ActorStorage {
 
     func items(in space: ItemSpace) throws -> [StoredItem] {
         try store.items(of: actor, in: partition, space: space)
+    }
+
+    func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) throws -> [StoredItem] {
+        try store.items(from: first, through: last, of: actor, in: partition, space: space)
     }
 
     func item(_ id: [UInt8], in space: ItemSpace) throws -> [UInt8]? {

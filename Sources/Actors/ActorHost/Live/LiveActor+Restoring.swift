@@ -88,6 +88,7 @@ extension LiveActor {
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
         let returned = run.record.status.hasEnded ? [] : run.returnTakenMessages()
         run.replaceRecord(by: restored)
+        streams.runReplaced(self)
         let deletions = ActorImage.spaces.map { space -> TurnOperation in
             let last =
                 space == .message

@@ -39,6 +39,7 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var outbox = Outbox(self)
     private(set) lazy var calls = StoredCalls(self)
     private(set) lazy var subscriptions = Subscriptions(self)
+    private(set) lazy var streamReaders = StreamReaders(self)
     private(set) lazy var observers = Observers(self)
     private(set) lazy var handover = Handover(self)
 

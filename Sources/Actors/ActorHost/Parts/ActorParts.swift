@@ -6,6 +6,7 @@ final class ActorParts {
     let outbox = OutboxPart()
     let events = EventPart()
     let schedules = SchedulePart()
+    let streams = StreamPart()
     let queues: QueuePart
     let actions: ActionPart
     let streaming: StreamingPart
@@ -34,6 +35,7 @@ final class ActorParts {
         try visit(actions)
         try visit(streaming)
         try visit(database)
+        try visit(streams)
     }
 
     func restore(_ host: any PartHost) throws {

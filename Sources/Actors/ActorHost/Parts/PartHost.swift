@@ -8,9 +8,11 @@ import PartitionStore
 import TimeAndChance
 
 /// One actor's items in the state store, which may lack the records of the current activation.
-protocol ActorStorage {
+protocol ActorStorage: Sendable {
     func items(in space: ItemSpace) throws -> [StoredItem]
     func item(_ id: [UInt8], in space: ItemSpace) throws -> [UInt8]?
+    /// The items whose identifiers lie between the two, inclusive.
+    func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) throws -> [StoredItem]
     /// A page of the deduplication entries, in the order of their identifiers.
     func requests(from id: [UInt8], limit: Int) throws -> [StoredItem]
 }

@@ -12,11 +12,15 @@ struct RecordableTurn {
     var posts: [OutgoingPost] = []
     var hasMessages = false
     var hasSchedules = false
+    /// The turn has added changes of streams to the pending operations.
+    var changesStreams = false
     var destroys = false
     /// The turn only read.
     var isQuery = false
 
-    var isEmpty: Bool { operations.isEmpty && broadcasts.isEmpty && posts.isEmpty && !destroys }
+    var isEmpty: Bool {
+        operations.isEmpty && broadcasts.isEmpty && posts.isEmpty && !changesStreams && !destroys
+    }
 }
 
 /// Runs the turns of an actor atomically (W20), and converts their errors.

@@ -114,6 +114,7 @@ struct RunCommands {
             } else {
                 "the run will retry \(places)"
             }
+        if run.core.record.status == .failed { try reset.resumeStreams(for: recovery) }
         return (reset.apply(recovery), detail)
     }
 
@@ -260,6 +261,7 @@ struct RunReset {
         switch action {
         case .rewind(let step):
             let rewind = try plan(rewindTo: step, in: run.core.history.entries)
+            try resumeStreams(for: rewind.recovery)
             run.execution.close()
             run.core.noteRewind()
             return apply(rewind.recovery) + rewind.returned.map { run.messages.putBack($0) }
@@ -277,9 +279,16 @@ struct RunReset {
                 operations.append(.set(.input, input))
             }
             run.execution.digestInput()
+            run.host.streams.runReplaced(run.host)
             run.host.report(.restarted)
             return operations
         }
+    }
+
+    /// Continues the streams that ended with the run, and abandons the attempts that will run again.
+    fileprivate func resumeStreams(for recovery: RunRecovery) throws {
+        let discarded = run.core.history.entries.lazy.filter { recovery.deleted.contains($0.sequence) }
+        try run.host.streams.runResumed(discarding: Set(discarded.map(\.path.description)), run.host)
     }
 
     fileprivate func apply(_ recovery: RunRecovery) -> [TurnOperation] {

@@ -3,6 +3,7 @@ import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import Logging
+import StreamCore
 import TimeAndChance
 import WorkflowCore
 
@@ -200,6 +201,10 @@ struct RunExecution {
         let failure = run.core.record.status == .failed ? run.core.record.failure : nil
         let hook = run.core.record.status == .cancelled ? onCancel() : failure.map { onFailure(.run, $0) }
         let ended = run.core.record
+        // A kind without a workflow completes at once, and its streams stay open.
+        if ended.status != .completed || run.core.history.entryCount > 0 {
+            host.streams.runEnded(StreamEnd(ended.status), host)
+        }
         run.compensations.removeAll()
         host.record(hook ?? RecordableTurn(), also: change.operations + ChildRuns(run: run).cancelAll()) {
             change.committed()

@@ -15,6 +15,7 @@ protocol RunHost: QueueHost, Guest, OpenCallOwner {
     var options: ActorOptions { get }
     var executor: ShardExecutor { get }
     var queues: QueuePart { get }
+    var streams: StreamPart { get }
     var isAwake: Bool { get }
     var isInTurn: Bool { get }
     /// Whether new attempts must wait, because the partition is being handed over or the node is stopping.

@@ -1,5 +1,6 @@
 import Apus
 import ApusIdentifiers
+import StreamCore
 import WorkflowCore
 
 /// A step that the run's code waits for, and the executor of its effect. `RunCore` counts its attempts.
@@ -24,6 +25,10 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var hasHeartbeat = false
     /// How long the running attempt may delay a handover.
     var handoverDelay = Duration.zero
+    /// The running attempt, if it has written to a stream.
+    var streamWriter: StreamBook.Writer?
+    /// The attempts up to this one may no longer write to streams.
+    var streamsClosed: UInt64 = 0
     /// The last attempt that is known to have trapped.
     var trappedAttempt: UInt64?
     /// The value of an effect that succeeded, if that value cannot be stored.
@@ -71,6 +76,17 @@ extension StepExecution: Guest {
 extension StepExecution: AttemptControl {
     func heartbeat(attempt: Int) {
         runner.run.host.executor.perform { self.runner.heartbeat(of: self, UInt64(attempt)) }
+    }
+
+    @concurrent func emit(_ value: [UInt8], to stream: StreamSettings, attempt: Int) async throws {
+        try await withUnsafeThrowingContinuation { (continuation: UnsafeContinuation<Void, any Error>) in
+            runner.run.host.executor.perform { [self] in
+                let call = OpenOperation(continuation, of: runner.run.host, lost: CancellationError())
+                runner.run.host.whenFree {
+                    self.runner.emitter.emit(value, to: stream, from: self, attempt: UInt64(attempt), call)
+                }
+            }
+        }
     }
 
     func delayHandover(upTo limit: Duration, attempt: Int) {

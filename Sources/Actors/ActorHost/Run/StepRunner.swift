@@ -2,6 +2,7 @@ import Apus
 import ByteCoding
 import ClientProtocol
 import Logging
+import StreamCore
 import TimeAndChance
 import WorkflowCore
 
@@ -14,6 +15,7 @@ struct StepRunner {
 
     let run: RunContext
 
+    var emitter: StepEmitter { StepEmitter(runner: self) }
     var running: [StepExecution] { run.state.steps.open.values.filter(\.isRunning) }
 
     /// An empty dictionary keeps its storage.
@@ -203,7 +205,7 @@ struct StepRunner {
     }
 
     /// Whether an attempt is running and its outcome is still needed.
-    private func isRunning(_ step: StepExecution, _ number: UInt64) -> Bool {
+    func isRunning(_ step: StepExecution, _ number: UInt64) -> Bool {
         step.isRunning && step.attempt == number && !run.core.isClosed
     }
 
@@ -259,9 +261,11 @@ struct StepRunner {
         var turn = RecordableTurn()
         if let commitTurn = step.request.commit {
             do {
-                turn = try run.host.turns.perform(.commit(step.request.name), others: 2 * bytes.count) {
-                    ((), try commitTurn(result, run.now))
-                }.turn
+                turn = try run.host.streams.committing(step.streamWriter) {
+                    try run.host.turns.perform(.commit(step.request.name), others: 2 * bytes.count) {
+                        ((), try commitTurn(result, run.now))
+                    }.turn
+                }
             } catch { return commitFailed(step, error, bytes, result) }
         }
         guard let entry = end(step, .completed(value: bytes)) else { return }
@@ -295,6 +299,7 @@ struct StepRunner {
     /// - Returns: the step's final entry; nil if the code no longer waits for the step.
     private func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
         run.state.steps.open[step.ticket] = nil
+        if step.streamWriter != nil { emitter.end(step, state.keepsResult ? nil : .failed) }
         let entry = run.core.end(step.ticket, state, at: run.now)
         run.publishPosition(at: step.node)
         return entry
@@ -320,6 +325,7 @@ struct StepRunner {
         after delay: Duration? = nil
     ) {
         run.host.report(.attemptFailed)
+        emitter.end(step, .failed)
         let move = run.core.fail(
             step.ticket, failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
             chance: run.host.random, at: run.now)
@@ -414,6 +420,9 @@ struct StepRunner {
     /// Notes that the running steps are interrupted. The next record stores that.
     /// - Parameter isFinal: the steps will not continue in a later execution.
     func interrupt(isFinal: Bool = false) {
+        for step in running.sorted(by: { $0.ticket < $1.ticket }) {
+            emitter.end(step, isFinal ? .cancelled : .interrupted)
+        }
         var operations = run.core.interrupt(at: run.now, isFinal: isFinal).map(TurnOperation.init)
         operations += run.core.removeNeedlessRollbacks(under: .root).map(TurnOperation.deleteEntry)
         run.host.addToCommit(operations)
@@ -426,6 +435,7 @@ struct StepRunner {
                 continue
             }
             abandonAttempt(of: step)
+            if run.host.isAwake { emitter.end(step, .cancelled) }
             step.lose()
         }
     }

@@ -56,6 +56,9 @@ extension Shard {
         case .firings: try describe(request, log) { try $0.firings(in: self) }
         case .savedRun: try describe(request, log) { Payload(try $0.savedRun(in: self).line()) }
         case .awaitRun: try awaitRun(request, log)
+        case .readStream(let input):
+            _ = try kind(address)
+            try log.streamReaders.add(request, input)
         case .getOrCreate(let input): try getOrCreate(request, log, input: input, mustBeNew: false)
         case .create(let input): try getOrCreate(request, log, input: input, mustBeNew: true)
         case .destroy, .database: try perform(request, log, creates: false)

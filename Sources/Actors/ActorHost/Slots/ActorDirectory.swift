@@ -62,6 +62,7 @@ final class ActorDirectory {
     /// Answers the requests that wait for a run whose end is committed.
     func runEnded(_ run: RunRecord, at address: ActorAddress) {
         slots[address]?.queue.endRun(run.outcome(of: address))
+        log.streamReaders.advance(address)
         dropSlotIfUnused(at: address)
     }
 

@@ -64,6 +64,11 @@ extension AccessRequest.Operation {
         case .send(let queue, _, _), .request(let queue, _, _, _): self = .send(queue: queue)
         case .http: self = .httpRequest
         case .awaitRun: self = .awaitRun
+        case .readStream(let input):
+            let bytes = input.bytes
+            // The actor rejects an input without a name.
+            let name = (try? JSONSlice.members(of: bytes.span))?["name"]?.string(in: bytes.span)
+            self = .subscribe(event: name ?? "")
         case _ where operation.traits.scope == .read: self = .read
         default: return nil
         }

@@ -53,7 +53,8 @@ final class FakeHost: TurnHost {
         address = ActorAddress(kind: try ActorKind(kind.name), key: try ActorKey(["a"]))
         let pages = StoredPages(MemoryStore(), PartitionID(rawValue: 0))
         parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true)
-        instance = kind.makeInstance(key: address.key, database: parts.database.connection)
+        instance = kind.makeInstance(
+            key: address.key, database: parts.database.connection, streams: parts.streams)
         try instance.restore(state: self.stored.state)
         if stored != nil { try parts.restore(self) }
     }
@@ -246,6 +247,12 @@ struct FakeStorage: ActorStorage {
     }
 
     func items(in space: ItemSpace) -> [StoredItem] { StoredItem.sorted(spaces[space] ?? [:]) }
+
+    func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) -> [StoredItem] {
+        items(in: space).filter {
+            !$0.id.lexicographicallyPrecedes(first) && !last.lexicographicallyPrecedes($0.id)
+        }
+    }
 
     func item(_ id: [UInt8], in space: ItemSpace) -> [UInt8]? { spaces[space]?[id] }
 
