@@ -42,11 +42,12 @@ public struct Heartbeat: Hashable, Sendable {
         /// It is about to end, and should own nothing any more.
         public var isLeaving: Bool
         /// It waits for long steps before it hands a partition over. Needs format version 3.
-        public var isDelayingHandover = false
+        public var isDelayingHandover: Bool
 
-        public init(health: UInt8 = 0, isLeaving: Bool = false) {
+        public init(health: UInt8 = 0, isLeaving: Bool = false, isDelayingHandover: Bool = false) {
             self.health = min(health, Self.healthMax)
             self.isLeaving = isLeaving
+            self.isDelayingHandover = isDelayingHandover
         }
     }
 
@@ -100,8 +101,8 @@ extension ByteReader {
         }
         let flags = try byte()
         guard flags <= 3 else { throw .unknown(what: "heartbeat flags", value: UInt64(flags)) }
-        heartbeat.condition = Heartbeat.Condition(health: health, isLeaving: flags & 1 != 0)
-        heartbeat.condition.isDelayingHandover = flags & 2 != 0
+        heartbeat.condition = Heartbeat.Condition(
+            health: health, isLeaving: flags & 1 != 0, isDelayingHandover: flags & 2 != 0)
         for _ in 0..<(try count("complaints", limit: Heartbeat.namesMax)) {
             let (node, incarnation) = try process()
             heartbeat.complaints.append(.init(node: node, incarnation: incarnation))

@@ -164,6 +164,29 @@ private struct House: Registry {
         node.host.abandon()
     }
 
+    @Test("The host reports the time that a running step has requested to finish")
+    func delay() async throws {
+        let (door, isReported) = (Switch(), Switch())
+        let node = try MovingNode { workflow, log in
+            try await workflow.step("long", timeout: nil) { attempt in
+                attempt.delayHandover(upTo: .seconds(60))
+                log.note("long")
+                try await door.wait()
+            }
+        }
+        await node.own()
+        _ = try await node.perform(.getOrCreate(input: nil))
+        await node.until { node.noted("long") == 1 }
+        let done = Self.begin(node)
+        node.host.handOver(
+            node.partition, Self.epoch, .watchDelay { if $0 == .seconds(60) { isReported.turnOn() } })
+        #expect(await node.until { isReported.isOn })
+        #expect(!done.isOn)
+        door.turnOn()
+        #expect(await node.until { done.isOn })
+        node.host.abandon()
+    }
+
     @Test("W11 W13: what does not end is cut off, which costs no retry and is no crash, however often")
     func insist() async throws {
         let door = Switch()

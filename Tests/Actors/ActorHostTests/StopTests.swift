@@ -41,6 +41,31 @@ import WorkflowTrials
         #expect(seen == ["completed", "one 1 0", "two 1 1"])
     }
 
+    @Test("A step that has requested more time may finish after the usual limit")
+    func delay() async throws {
+        let isOpen = Atomic<Bool>(false)
+        let trial = Trial<Lab>(stopPatience: .milliseconds(1)) {
+            Lab($0) { workflow, log in
+                try await workflow.step("long", timeout: nil) { attempt in
+                    attempt.delayHandover(upTo: .seconds(120))
+                    log.note("long")
+                    while !isOpen.load(ordering: .relaxed) { try await Task.sleep(for: .milliseconds(1)) }
+                }
+            }
+        }
+        let (seen, _, _) = try await trial.run(.live) { node in
+            try await node.create()
+            try await node.until("its start") { node.effects.names == ["long"] }
+            let host = node.host
+            async let restart: Void = node.restart()
+            try await node.until("the usual limit") { host.stopDelay == .seconds(120) }
+            isOpen.store(true, ordering: .relaxed)
+            try await restart
+            return [try await node.end()] + node.effects.entries.map { "\($0.name) \($0.attempt)" }
+        }
+        #expect(seen == ["completed", "long 1"])
+    }
+
     @Test(
         "W13: an attempt that a crash cut off counts, though the next process stops before it is back there",
         arguments: [false, true])

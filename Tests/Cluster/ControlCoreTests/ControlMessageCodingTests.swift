@@ -29,6 +29,10 @@ struct ControlMessageCodingTests {
         (.voters(.remove(member)), [3, 3] + memberBytes),
         (.heartbeat(Heartbeat(life: life)), [4] + lifeBytes + [0, 0, 0, 0]),
         (
+            .heartbeat(Heartbeat(life: life, condition: .init(isDelayingHandover: true))),
+            [4] + lifeBytes + [0, 2, 0, 0]
+        ),
+        (
             .heartbeat(
                 Heartbeat(
                     life: life, condition: .init(health: 7, isLeaving: true),

@@ -91,6 +91,24 @@ import Testing
         #expect(client.map?[partition]?.owner == client.life)
     }
 
+    @Test(
+        "Steps can delay a handover from format version 3 on, and the leader learns of it",
+        arguments: [false, true])
+    mutating func delay(isUpgraded: Bool) throws {
+        let leader = electorate.elect()
+        if isUpgraded {
+            let members = try #require(client.map).nodes.map(\.life.replica)
+            Self.run([.raiseFormatVersion(.v3, members: members)], &electorate, leader)
+            run(ticks: 20)
+        }
+        let wish = try wish()
+        _ = client.handle(.handOver([wish]))
+        _ = client.handle(.delayHandover(partition, wish.epoch, ticks: 300))
+        #expect(run(ticks: isUpgraded ? 299 : 99).isEmpty)
+        #expect(electorate.servers[leader].delayingHandover == (isUpgraded ? [Electorate.node(0)] : []))
+        #expect(run(ticks: 1) == [.handOver(partition, wish.epoch, .insist)])
+    }
+
     @Test mutating func whoIsNotHeardGoesOn() throws {
         let wish = try wish()
         _ = client.handle(.handOver([wish]))

@@ -15,12 +15,13 @@ struct ControllerTests {
         /// Whether owners that are asked to hand over do so.
         var ownersObey = true
         var asked: [Handover] = []
+        var delaying: Set<NodeID> = []
 
         init(nodes: Int, partitions: Int = 4, settings: ClusterSettings = ClusterSettings()) {
             plane = ControlPlane(nodes: nodes, partitions: partitions, settings: settings)
             var times = Controller.Settings()
             (times.patienceTicks, times.planTicks, times.awaitTicks, times.stableTicks) = (5, 2, 20, 10)
-            times.handoverTicks = 8
+            (times.handoverTicks, times.handoverDelayTicksMax) = (8, 50)
             controller = Controller(me: plane.life(1).replica, settings: times)
             group = Controller.Group(voters: [plane.life(1).replica], learners: [])
         }
@@ -30,7 +31,7 @@ struct ControllerTests {
         mutating func tick(_ count: Int = 1, isLost: Bool = false) -> [Controller.Decision] {
             decisions = []
             for _ in 0..<count {
-                let new = controller.tick(plane.map, group: group, isLeader: true)
+                let new = controller.tick(plane.map, group: group, isLeader: true, delaying: delaying)
                 decisions += new
                 guard !isLost else { continue }
                 for decision in new { perform(decision) }
@@ -108,6 +109,20 @@ struct ControllerTests {
         #expect(commands.count == orphans)
         #expect(cluster.owners().allSatisfy { $0 != nil && $0 != 1 })
         #expect(Set(cluster.owners()).count == 2)
+    }
+
+    @Test("An owner that waits for long steps gets more time, up to a limit")
+    func delayedHandover() {
+        var cluster = Cluster(nodes: 3)
+        cluster.tick(100)
+        let second = cluster.plane.life(2)
+        (cluster.ownersObey, cluster.delaying) = (false, [second.node])
+        let before = cluster.owners()
+        #expect(cluster.plane.run([.drain(second.node, second.incarnation, true)]) == [.accepted])
+        cluster.tick(50)
+        #expect(cluster.owners() == before)
+        cluster.tick(20)
+        #expect(before.contains(2) && !cluster.owners().contains(2))
     }
 
     @Test("An owner that lives is asked to hand over; one that does not do it in time is relieved")

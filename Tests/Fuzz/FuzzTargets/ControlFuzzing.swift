@@ -40,6 +40,7 @@ extension FuzzTarget {
                 Heartbeat(
                     life: life, complaints: [.init(node: life.node, incarnation: life.incarnation)],
                     silences: [.init(node: life.node, incarnation: life.incarnation, ticks: 300)]))),
+        .init(id: 0, body: .heartbeat(Heartbeat(life: life, condition: .init(isDelayingHandover: true)))),
         .init(id: 3, body: .commands([.confirm(life), .drain(life.node, life.incarnation, true)])),
         .init(id: 4, body: .commands([.raiseFormatVersion(.v3, members: [life.replica])])),
     ]

@@ -39,6 +39,8 @@ struct Subject: DurableActor {
         let jobs = Queue<Call>()
         let signals = Queue<Bool>()
         let texts = Queue<String>()
+        let approvals = Queue<Int>()
+        let stops = Queue<Int>()
         let questions = CompletableQueue<Int, String>()
     }
 

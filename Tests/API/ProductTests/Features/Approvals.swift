@@ -1,0 +1,92 @@
+import Apus
+
+/// A job that waits for its own approval and then asks another actor's queue, until it is stopped.
+struct Approvals: Feature {
+    enum Operation: Codable {
+        case start(Int)
+        /// Approves or stops the job that was started last.
+        case approve, stop
+        /// An approval that no job waits for.
+        case approveOther(Int)
+        /// The job of the actor that replies.
+        case reply
+    }
+
+    private static let replier = "replier"
+    private var last: Int?
+    private var approved: Set<Int> = []
+    /// The jobs whose stop was acknowledged before their approval.
+    private var stopped: Set<Int> = []
+    /// False after a command or a restore that may repeat jobs or bring messages back.
+    private var isExact = true
+
+    static var targets: [String] { ActorKeys.workers }
+
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let id = dice.id()
+        return dice.pick([.start(id), .start(id), .approve, .approve, .stop, .approveOther(id)])
+    }
+
+    /// Lets the last job end. Earlier jobs were stopped when the next one started.
+    static var closing: [Operation] { [.approve] }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        switch operation {
+        case .start(let id):
+            try await perform(.stop, on: actor)
+            if try await actor.enqueue("jobs", Call(Self.self, operation).json) { last = id }
+        case .approve:
+            if let last, try await actor.enqueue("approvals", "\(last)") { approved.insert(last) }
+        case .stop:
+            guard let last, try await actor.enqueue("stops", "\(last)") else { return }
+            if !approved.contains(last) { stopped.insert(last) }
+        case .approveOther(let id): try await actor.enqueue("approvals", "\(id)")
+        case .reply: break
+        }
+    }
+
+    func check(_ actor: TestActor) async throws {
+        guard isExact else { return }
+        let done = actor.list(Self.name)
+        let detail = "\(actor.key) has \(done); approved \(approved.sorted()), stopped \(stopped.sorted())"
+        try verify(approved.isSuperset(of: done), "a job takes only its own approval and reply", detail)
+        try verify(stopped.isDisjoint(with: done), "stopped work does not continue", detail)
+        try verify(Set(done).count == done.count, "approved work is done once", detail)
+    }
+
+    mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
+        if event == .destroyed { self = Self() } else { isExact = false }
+    }
+
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        if scope == .actor { isExact = false } else { self = backup }
+    }
+
+    static func run(
+        _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int {
+        guard case .start(let id) = operation else {
+            guard let question = try await workflow.next("question", from: \.questions, within: .hours(1))
+            else { return 0 }
+            try await question.complete("\(question.body)")
+            return 0
+        }
+        let job = try Call(Self.self, .reply)
+        try await workflow.run(
+            "approval", until: \.stops, where: { $0 == id },
+            { work -> Int in
+                guard
+                    try await work.next("wait", from: \.approvals, within: .minutes(1), where: { $0 == id })
+                        != nil
+                else { return 0 }
+                try await work.send("job", job, to: \.jobs, of: \Program.subject, replier)
+                let reply = try await work.request(
+                    "ask", id, to: \.questions, of: \Program.subject, replier, within: .minutes(1))
+                if let reply { try await work.turn("done") { $0.append(Int(reply) ?? -1, to: name) } }
+                return id
+            })
+        return id
+    }
+}

@@ -1,0 +1,205 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import Logging
+import MailboxCore
+import PartitionStore
+import TimeAndChance
+import WorkflowCore
+import WorkflowTrials
+
+@testable import ActorHost
+@testable import enum ActorHost.Release
+
+/// Hosts a run without a shard. The test runs its tasks, commits its records and advances time.
+///
+/// Sound to share: its executor has no thread, so everything happens on the test's thread.
+final class FakeRunHost: RunHost, @unchecked Sendable {
+    /// The actor's parts, its clock and its storage.
+    let base: FakeHost
+    let effects: EffectLog
+    let executor = ShardExecutor()
+    let options = ActorOptions()
+    var commit: ActorCommit
+    var calls = OpenSet<OpenCall>()
+    var holdsSteps = false
+    private(set) var events: [String] = []
+    private(set) var posted: [ActorMessage] = []
+    private let state: RunState
+    private var committedRun: RunRecord
+    private var uncommitted = 0
+
+    convenience init(_ script: @escaping LabActor.Script) throws {
+        let effects = EffectLog()
+        self.init(try FakeHost(Lab(effects, script)), effects, record: nil)
+        run.start()
+        runTasks()
+    }
+
+    private init(_ base: FakeHost, _ effects: EffectLog, record: RunRecord?) {
+        (self.base, self.effects) = (base, effects)
+        base.settings.steppedSeed = 1
+        var core = RunCore(startedAt: base.now)
+        if let record { core = RunCore(record, wake: .atOnce) }
+        committedRun = core.record
+        commit = ActorCommit(creating: core.record)
+        state = RunState(core, input: nil)
+        executor.startStepped(
+            seed: 1, ShardExecutor.Duties(begin: {}, flush: {}, deadline: { nil }), nil,
+            GuestReports(patience: .max, tell: { _ in }, whenCommitted: { $0(true) }))
+    }
+
+    var run: ActorRun { ActorRun(state, in: self) }
+    var status: String { run.record.status.name }
+
+    /// The run's next activation, from the records committed so far.
+    func reactivated() throws -> FakeRunHost {
+        let next = FakeRunHost(try base.reactivated(), effects, record: committedRun)
+        try next.run.loadHistory()
+        next.run.wake(hasStalledHere: false) {}
+        next.settle()
+        return next
+    }
+
+    /// Runs the code until it needs a commit or a timer.
+    func runTasks() { while executor.step() {} }
+
+    func commitOnce() {
+        (uncommitted, committedRun) = (0, run.record)
+        base.commit()
+        runTasks()
+    }
+
+    func settle() {
+        runTasks()
+        repeat { commitOnce() } while uncommitted > 0
+    }
+
+    func advance(by duration: Duration) {
+        base.now = base.now + duration
+        fireTimer()
+        settle()
+    }
+
+    private func fireTimer() {
+        run.timeOutSteps(at: now)
+        _ = run.endDueWaits(at: now)
+    }
+
+    /// Queues a message as if another actor had sent it.
+    func deliver(_ body: String, to queue: String) throws {
+        let delivery = MessageDelivery(delayMicros: 0, priority: 0, deduplicationKey: nil)
+        _ = try queues.receive(Array(body.utf8), to: queue, delivery, position: { .wake(at: nil) }, self)
+        settle()
+    }
+
+    /// Gives a command, and returns the detail of its outcome.
+    func command(_ perform: (RunCommands) throws -> String?) rethrows -> String {
+        var outcome = ""
+        let request = RunCommands.Request(
+            steering: Steering(.resume, by: "ada"), claimActor: { _ in },
+            confirm: { detail in RunChange { outcome = detail } })
+        if let reason = try perform(run.commands(request)) { return reason }
+        settle()
+        return outcome
+    }
+
+    // MARK: RunHost
+
+    var queues: QueuePart { base.parts.queues }
+    var isAwake: Bool { true }
+    var isInTurn: Bool { false }
+    var pausedSince: Timestamp? { nil }
+    var scheduleTimer: Timestamp? { nil }
+    var durability: (wake: WakeTime, isCommitted: Bool) { (.interrupted, uncommitted == 0) }
+    var culprit: any Guest { self }
+
+    func runName(_ life: RunLife) -> [UInt8] { [UInt8(life.restarts)] }
+    func storedHistory() throws -> [HistoryEntry] {
+        try base.stored.items(in: .history).map { try HistoryEntry.decode($0.body) }
+    }
+    func random() -> Double { 0 }
+    func whenFree(_ body: @escaping () -> Void) { body() }
+    func arm() { _ = run.nextDeadline() }
+    func recordWake(isLeaving: Bool, _ then: @escaping () -> Void) { record([], then) }
+    func recordPendingIfUnsafe() {}
+    func enqueue(_ job: consuming ExecutorJob) { executor.enqueue(UnownedJob(job), of: self) }
+    func describe(isTurn: Bool) -> String { "the run" }
+    func holdMax(isTurn: Bool) -> Duration? { nil }
+    func lost(_ loss: GuestLoss, isTurn: Bool) { events.append("lost") }
+
+    func report(_ event: RunEvent) {
+        events.append(String("\(event)".prefix { $0 != "(" }))
+        if case .waitBegan = event { arm() }
+        if case .catchUpReady = event { fireTimer() }
+    }
+
+    func record(_ operations: [TurnOperation], noting entry: HistoryEntry?, _ release: Release) {
+        let all = commit.operations + operations + (entry.map { [TurnOperation($0)] } ?? [])
+        commit.removeAll()
+        uncommitted += 1
+        base.record(all, release.perform)
+    }
+
+    func post(_ message: ActorMessage) -> (message: SentMessage, operation: TurnOperation) {
+        posted.append(message)
+        return (
+            SentMessage(target: "\(message.target)", partition: 0, number: UInt64(posted.count)),
+            .wake(at: nil)
+        )
+    }
+
+    func ask(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) {
+        done(.failure(.stopping))
+    }
+}
+
+/// What every part needs. Records go through `commit`, and messages go to the run.
+extension FakeRunHost {
+    var address: ActorAddress { base.address }
+    var id: ActorID { base.id }
+    var kind: any ActorKindDefinition { base.kind }
+    var settings: HostSettings { base.settings }
+    var logger: Logger { base.logger }
+    var now: Timestamp { base.now }
+    var admission: RecordAdmission { base.admission }
+    var isActive: Bool { true }
+    var storage: any ActorStorage { base.storage }
+    var pendingByteCount: Int { commit.byteCount }
+    var instance: any ActorInstance { base.instance }
+    var turns: TurnRunner { base.turns }
+    var logPosition: LogPosition { base.logPosition }
+    var refusesMessages: Bool { hasRunEnded }
+    var hasRunEnded: Bool { run.record.status.hasEnded }
+    var isParked: Bool { false }
+    var isQuarantined: Bool { false }
+    var waiterCount: Int { 0 }
+
+    func record(_ operations: [TurnOperation], _ then: @escaping () -> Void) {
+        record(operations, noting: nil, .call(then))
+    }
+    func record(_ turn: RecordableTurn, also extra: [TurnOperation], _ then: @escaping () -> Void) {
+        record(turn.operations + extra, then)
+    }
+    func addToCommit(_ operations: [TurnOperation]) { commit.add(operations) }
+    func whenCommitted(_ then: @escaping () -> Void) { record([], then) }
+    func answerRead(_ request: ShardRequest, with result: Result<ActorReply, ActorError>) {
+        request.reply(result)
+    }
+    func touch() {}
+    func deadlinesChanged() {}
+    func inNextRound(_ body: @escaping () -> Void) { base.inNextRound(body) }
+    func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { base.count(counter) }
+    func enter<Value>(_ place: TurnPlace, _ body: () throws -> Value) rethrows -> Value { try body() }
+    func checkRoom(for messages: [ActorMessage]) throws(ActorError) { try base.checkRoom(for: messages) }
+    func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
+    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.handOver(message, then) }
+    func messagesArrived() { run.offerMessages() }
+    func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
+        base.wait(for: message, timeoutMillis, request)
+    }
+    func tellWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>) {
+        base.tellWaiters(of: message, result)
+    }
+}

@@ -1,0 +1,191 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import MailboxCore
+import Synchronization
+import Testing
+import TimeAndChance
+import WorkflowCore
+import WorkflowTrials
+
+@testable import ActorHost
+
+@Suite("The components of a run, against a fake host")
+struct RunComponentTests {
+    /// Lets a test act as the effect of a step, which stays suspended until it is cancelled.
+    private final class Effect: Sendable {
+        private let attempts = Mutex<[StepAttempt]>([])
+
+        subscript(index: Int) -> StepAttempt { attempts.withLock { $0[index] } }
+
+        func perform(_ attempt: StepAttempt) async throws {
+            attempts.withLock { $0.append(attempt) }
+            let (never, continuation) = AsyncStream<Void>.makeStream()
+            for await _ in never {}
+            continuation.finish()
+            throw CancellationError()
+        }
+    }
+
+    @Test("W2 W4: a step returns after its record is committed, and a replay skips its effect")
+    func steps() throws {
+        let host = try FakeRunHost { workflow, log in
+            try await workflow.step("one") { log.note("one") }
+            try await workflow.step("two") { log.note("two") }
+        }
+        #expect(host.effects.names == ["one"])
+        host.commitOnce()
+        #expect(host.effects.names == ["one", "two"])
+        let next = try host.reactivated()
+        #expect(next.effects.entries.map(\.name) == ["one", "two", "two"])
+        #expect(next.status == "completed")
+    }
+
+    @Test("W11: a failed attempt is retried at its time, and a held attempt when it is released")
+    func retries() throws {
+        let host = try FakeRunHost { workflow, log in
+            try await workflow.step("flaky") { attempt in
+                log.note("attempt \(attempt.number)")
+                if attempt.number == 1 { throw RetryAfter(.seconds(10), "busy") }
+            }
+        }
+        host.advance(by: .seconds(9))
+        host.holdsSteps = true
+        host.advance(by: .seconds(1))
+        #expect(host.effects.names == ["attempt 1"])
+        host.holdsSteps = false
+        host.run.beginHeldSteps()
+        host.settle()
+        #expect(host.events == ["attemptStarted", "attemptFailed", "waitBegan", "attemptStarted", "ended"])
+    }
+
+    @Test("heartbeats turn the timeout into a limit on silence, for their own attempt only")
+    func heartbeats() throws {
+        let effect = Effect()
+        let host = try FakeRunHost { workflow, _ in
+            try await workflow.step("stream", retry: .upTo(1), timeout: .seconds(30)) {
+                try await effect.perform($0)
+            }
+        }
+        for _ in 0..<5 {
+            host.advance(by: .seconds(29))
+            effect[0].heartbeat()
+            host.runTasks()
+        }
+        #expect(!host.events.contains("attemptFailed"))
+        host.advance(by: .seconds(30))
+        #expect(host.events.contains("attemptFailed"))
+        host.advance(by: .hours(1))
+        host.advance(by: .seconds(29))
+        effect[0].heartbeat()
+        host.runTasks()
+        host.advance(by: .seconds(1))
+        #expect(host.run.record.failure?.message.hasSuffix("timed out after 30.0 seconds") == true)
+    }
+
+    @Test("a request to delay a handover is capped, and ends with its attempt")
+    func handoverDelay() throws {
+        let effect = Effect()
+        let host = try FakeRunHost { workflow, _ in
+            try await workflow.step("stream") { try await effect.perform($0) }
+        }
+        effect[0].delayHandover(upTo: .hours(1))
+        host.runTasks()
+        #expect(host.run.handoverDelay == .seconds(120))
+        host.advance(by: .seconds(30))
+        host.advance(by: .hours(1))
+        #expect(host.run.attempts == 1)
+        #expect(host.run.handoverDelay == .zero)
+    }
+
+    private static let saga: LabActor.Script = { workflow, log in
+        for name in ["a", "b"] {
+            try await workflow.step(name) {
+                name
+            } rollback: {
+                log.note("undo \($0)")
+            }
+        }
+        _ = try await workflow.next("wait", from: \.jobs)
+        throw Oops("too late")
+    }
+
+    @Test("W51: a later activation compensates the steps of a failed run in reverse order")
+    func compensations() throws {
+        let first = try FakeRunHost(Self.saga)
+        first.settle()
+        let host = try first.reactivated()
+        try host.deliver(#""go""#, to: "jobs")
+        #expect(host.effects.names == ["undo b", "undo a"])
+        #expect(host.status == "failed")
+    }
+
+    @Test("a closed run does not keep its actor in memory through its compensations")
+    func release() throws {
+        weak var released: FakeRunHost?
+        do {
+            let host = try FakeRunHost(Self.saga)
+            host.settle()
+            host.run.close()
+            host.settle()
+            released = host
+        }
+        #expect(released == nil)
+    }
+
+    @Test("W42: the losing branch of a race returns its message to the queue")
+    func race() throws {
+        let host = try FakeRunHost { workflow, _ in
+            _ = try await workflow.race(
+                "race",
+                Branch<LabActor, Int>("slow") { branch in
+                    _ = try await branch.next("take", from: \.jobs)
+                    try await branch.sleep("work", for: .hours(1))
+                    return 1
+                },
+                Branch<LabActor, Int>("deadline") { branch in
+                    try await branch.sleep("wait", for: .seconds(5))
+                    return 2
+                })
+        }
+        try host.deliver(#""job""#, to: "jobs")
+        #expect(host.queues.mailbox.count == 0)
+        host.advance(by: .seconds(5))
+        #expect(host.queues.mailbox.count == 1)
+        #expect(host.status == "completed")
+    }
+
+    @Test("commands pause, rewind and cancel a run, and respond after their commit")
+    func commands() throws {
+        let host = try FakeRunHost(Self.saga)
+        host.settle()
+        #expect(try host.command { try $0.pause() } == "the run was paused")
+        #expect(host.run.isClosed)
+        #expect(try host.command { try $0.resume() } == "the run was resumed")
+        #expect(host.run.isWaiting)
+        let rewound = try host.command { try $0.rewind(to: "b", isPreview: false) }
+        #expect(rewound.hasPrefix(#"the run was rewound to "b""#))
+        _ = try host.command { try $0.cancel(undoing: true) }
+        #expect(host.effects.names == ["undo b", "undo a"])
+        #expect(host.status == "cancelled")
+    }
+
+    @Test("W60: a child is started when the outbox has room, and is cancelled when its parent ends")
+    func children() throws {
+        let host = try FakeRunHost { workflow, _ in
+            _ = try await workflow.next("wait", from: \.jobs)
+            try await workflow.start("child", \Lab.lab, "b", endOfParent: .cancels)
+        }
+        host.base.isOutboxFull = true
+        try host.deliver(#""go""#, to: "jobs")
+        #expect(host.posted.isEmpty)
+        host.base.isOutboxFull = false
+        host.advance(by: .milliseconds(250))
+        let created = ReplyRecord.encode(.output(Payload("true")))
+        #expect(host.run.calls.takeAnswer(to: 1, from: PartitionID(rawValue: 0), created) { .wake(at: nil) })
+        host.settle()
+        let actions = host.posted.map { if case .call(let action, _) = $0.content { action } else { "" } }
+        #expect(actions == [ChildCall.action, Steering(.cancel(undoing: true), by: "").action])
+    }
+}
