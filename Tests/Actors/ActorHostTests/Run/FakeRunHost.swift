@@ -108,6 +108,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     // MARK: RunHost
 
     var queues: QueuePart { base.parts.queues }
+    var streams: StreamPart { base.parts.streams }
     var isAwake: Bool { true }
     var isInTurn: Bool { false }
     var pausedSince: Timestamp? { nil }
