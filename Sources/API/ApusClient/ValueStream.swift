@@ -28,9 +28,7 @@ public struct ValueStream<Element: Sendable>: AsyncSequence, Sendable {
         /// The position of the last value, from which a new stream can resume.
         public private(set) var position: String?
 
-        @concurrent public mutating func next() async throws -> Element? { try await next(isolation: nil) }
-
-        public mutating func next(isolation actor: isolated (any Actor)?) async throws -> Element? {
+        public mutating func next() async throws -> Element? {
             guard !hasEnded else { return nil }
             // An error ends the sequence, and dropping the reader cancels the request.
             hasEnded = true

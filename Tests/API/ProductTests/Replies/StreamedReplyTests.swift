@@ -199,11 +199,11 @@ private struct Checks {
     func handlerTimeout() async throws {
         var open = client.radio("timeout").noise().makeAsyncIterator()
         _ = try await open.next()
-        async let hanging = wire.send("GET radio/timeout/request/hang")
+        let hanging = Task { [wire] in try await wire.send("GET radio/timeout/request/hang") }
         try await awaitRunning(2)
         deployment.clock.advance(by: .seconds(61))
         for host in deployment.hosts { host.clockMoved() }
-        #expect(try await hanging.status == 504)
+        #expect(try await hanging.value.status == 504)
         for _ in 0..<100 { #expect(try await open.next() != nil) }
     }
 
