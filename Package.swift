@@ -114,12 +114,18 @@ func tests(_ name: String, in folder: String, _ uses: [Target.Dependency] = []) 
 /// Each of these folders in Examples has an actor, its test and a README.
 let examples = [
     "Onboarding", "Order", "Counter", "Worker", "EmailDrip", "Migration", "Auction", "Checkout", "Agent",
-    "OrderProcessor",
+    "OrderProcessor", "Chat",
 ]
 let exampleActors =
-    examples.map { "\($0)/\($0).swift" } + ["Shared/ExampleRegistry.swift", "Shared/Services.swift"]
+    examples.map { "\($0)/\($0).swift" } + [
+        "Agent/AgentHistory.swift", "Chat/DemoModel.swift", "Shared/ExampleRegistry.swift",
+        "Shared/Models.swift", "Shared/Services.swift",
+    ]
 let exampleTests = examples.map { "\($0)/\($0)Tests.swift" } + ["Shared/FakeServices.swift"]
-let otherExampleFiles = examples.map { "\($0)/README.md" } + ["README.md", "ExampleNode", "OrderProgress"]
+let otherExampleFiles =
+    examples.map { "\($0)/README.md" } + [
+        "README.md", "ExampleNode", "OrderProgress", "Chat/Node", "Chat/page", "Chat/run", "Chat/serve.js",
+    ]
 
 // MARK: The package
 
@@ -133,11 +139,13 @@ let package = Package(
         .library(name: "ApusHTTP", targets: ["ApusHTTP"]),
         .library(name: "ApusModels", targets: ["ApusModels"]),
         .library(name: "ApusProviders", targets: ["ApusProviders"]),
+        .library(name: "ApusAgents", targets: ["ApusAgents"]),
         .library(name: "ApusTesting", targets: ["ApusTesting"]),
         .executable(name: "apus", targets: ["ApusCommand"]),
         .executable(name: "apus-load", targets: ["apus-load"]),
         .executable(name: "demo", targets: ["Demo"]),
         .executable(name: "example-node", targets: ["ExampleNode"]),
+        .executable(name: "chat-node", targets: ["ChatNode"]),
         .executable(name: "announced", targets: ["Announced"]),
         .executable(name: "steered-shop", targets: ["SteeredShop"]),
         .executable(name: "outside-world", targets: ["OutsideWorld"]),
@@ -261,6 +269,7 @@ let package = Package(
         host(
             "ApusProviders", in: "API",
             ["Apus", "ApusEventStream", "ApusHTTP", "ApusModelWire", "ApusModels"]),
+        host("ApusAgents", in: "API", ["Apus", "ApusModels", "ApusProviders", httpTypes]),
         host(
             "NodeAssembly", in: "API",
             [
@@ -299,13 +308,17 @@ let package = Package(
 
         // Examples, compiled with default settings like a user's package
         .target(
-            name: "ExampleActors", dependencies: ["Apus", "ApusHTTP"], path: "Examples",
+            name: "ExampleActors", dependencies: ["Apus", "ApusAgents", "ApusHTTP"], path: "Examples",
             exclude: otherExampleFiles + exampleTests, sources: exampleActors),
         .testTarget(
-            name: "ExampleTests", dependencies: ["ExampleActors", "Apus", "ApusClient", "ApusTesting"],
+            name: "ExampleTests",
+            dependencies: ["ExampleActors", "Apus", "ApusAgents", "ApusClient", "ApusTesting"],
             path: "Examples", exclude: otherExampleFiles + exampleActors, sources: exampleTests),
         .executableTarget(
             name: "ExampleNode", dependencies: ["ExampleActors", "ApusNode"], path: "Examples/ExampleNode"),
+        .executableTarget(
+            name: "ChatNode", dependencies: ["ExampleActors", "ApusAgents", "ApusNode"],
+            path: "Examples/Chat/Node"),
 
         // Nodes and mock services for load tests, chaos runs and the manual's transcripts
         .target(
@@ -459,14 +472,23 @@ let package = Package(
                 arguments,
             ] + nio),
         tests(
+            of: "ApusAgents", in: "API",
+            [
+                "ActorHost", "ApusClient", "ApusHTTP", "ApusTesting", "ClientProtocol", "ScriptedModelServer",
+                "StoreInMemory",
+            ]),
+        tests(
             "ProductTests", in: "API",
             [
+                "ApusAgents",
                 "ApusClient", "ReplyChannels", "StreamCore",
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "HTTPCalls",
                 "MeshProtocol", "MeshTransport", "NodeAssembly", "OperatorCommands", "TestAids", logging,
                 arguments,
             ] + nio),
-        tests("ReadmeTests", in: "API", ["Apus", "ApusHTTP", "ApusNode", "ApusClient", "ApusTesting"]),
+        tests(
+            "ReadmeTests", in: "API",
+            ["ApusAgents", "Apus", "ApusHTTP", "ApusNode", "ApusClient", "ApusTesting"]),
 
         tests("OperatorTests", in: "Tools", ["OperatorCommands", "HTTPCalls", "ClientProtocol", arguments]),
         tests(
@@ -487,6 +509,7 @@ let package = Package(
         tests(
             "ProcessTests", in: "Tools",
             [
+                "ChatNode", "ApusHTTP", "ApusModels", "ScriptedModelServer",
                 "Announced", "OutsideWorld", "ApusCommand", "RogueNode", "RogueActors", "ReleasedProgram",
                 "FaultProxy", "Linearizability", "ClusterMembership", "MeshTransport", "MeshProtocol",
                 "PartitionStore", "PlacementCore", "ApusClient", "ClientProtocol", "LoadVerifier",

@@ -18,6 +18,7 @@ let package = Package(
             dependencies: [
                 "CEcho",
                 .product(name: "Apus", package: "apus"), .product(name: "ApusClient", package: "apus"),
+                .product(name: "ApusAgents", package: "apus"),
                 .product(name: "ApusInternals", package: "apus"),
                 .product(name: "Logging", package: "swift-log"),
             ]),

@@ -1,18 +1,7 @@
-import Apus
+import ApusAgents
 
-/// A chat that stores its messages in the actor's SQLite database.
+/// An agent with a weather tool that stores its messages in the actor's SQLite database.
 public struct Agent: DurableActor {
-    public struct ChatMessage: Codable, Sendable {
-        public var role: String
-        public var content: String
-    }
-    public struct State: DurableState {
-        /// The latest messages, shortened, for display in the inspector.
-        public var messages: [ChatMessage] = []
-        /// Whether the messages of an earlier version have been copied into the database.
-        public var hasMoved = false
-        public init() {}
-    }
     public struct Prompt: Codable, Sendable {
         public var content: String
         public init(content: String) { self.content = content }
@@ -25,49 +14,38 @@ public struct Agent: DurableActor {
         public let replied = Event<String>()
         public init() {}
     }
-    public struct Actions: Declarations {
-        public let history = Query<[ChatMessage]> { view in
-            try view.db.query(ChatMessage.self, "SELECT role, content FROM messages ORDER BY id")
-        }
-        public init() {}
-    }
+    struct Place: Codable { var location: String }
+
     public let migrations: [SQL] = [
         "CREATE TABLE messages (id INTEGER PRIMARY KEY, role TEXT NOT NULL, content TEXT NOT NULL)"
     ]
-    let services: Services
-
-    /// Migrates actors from an earlier version, which kept all messages in the state.
-    public func onWake(_ turn: inout Turn<Self>) throws {
-        guard !turn.state.hasMoved else { return }
-        turn.state.hasMoved = true
-        let earlier = turn.state.messages
-        turn.state.messages = []
-        for message in earlier { try turn.say(message.role, message.content) }
+    let model: any ChatModel
+    let weather = Tool<Self>.step("getWeather", "Get the weather for a location") { (place: Place) in
+        "72°F in \(place.location)"
     }
 
     public func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.loop("chat-loop") { loop in
             let prompt = try await loop.next("wait-prompt", from: \.prompts)
-            let history = try await loop.turn("save-user-message") { turn in
-                try turn.say("user", prompt.body.content)
+            let latest = try await loop.turn("save-user-message") { turn in
+                try turn.save("user", prompt.body.content)
                 return try turn.db.query(
-                    ChatMessage.self, "SELECT role, content FROM messages ORDER BY id DESC LIMIT 10")
+                    ChatMessage.self, "SELECT role, content FROM messages ORDER BY id DESC LIMIT 11")
             }
-            try await loop.step("generate") { [services] in
-                let last = history.first?.content ?? ""
-                return try await services.post("/v1/chat/completions", ["prompt": last]).text ?? ""
-            } commit: { turn, reply in
-                try turn.say("assistant", reply)
+            try await loop.removed("generate", was: .step)  // The model call of a release without tools
+            let reply: String
+            do {
+                reply = try await loop.generate(
+                    "respond", model: model, messages: latest.reversed().map(\.forModel), tools: [weather],
+                    budget: Budget(steps: 5), options: ModelOptions(retry: .default)
+                ).output
+            } catch let error as BudgetExceeded { reply = "I gave up: \(error)." }
+            try await loop.turn("save-response") { turn in
+                // The earlier release saved the response in its `generate` step.
+                guard turn.state.messages.last?.role == "user" else { return }
+                try turn.save("assistant", reply)
                 turn.broadcast(\.replied, reply)
             }
         }
-    }
-}
-
-extension Turn<Agent> {
-    fileprivate mutating func say(_ role: String, _ content: String) throws {
-        try db.execute("INSERT INTO messages (role, content) VALUES (\(role), \(content))")
-        state.messages.append(Agent.ChatMessage(role: role, content: String(content.prefix(200))))
-        if state.messages.count > 100 { state.messages.removeFirst() }
     }
 }

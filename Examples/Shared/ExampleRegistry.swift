@@ -29,7 +29,7 @@ public struct ExampleRegistry: Registry {
         migration = Migration(services: services)
         auction = Auction(services: services, day: day)
         checkout = Checkout(services: services)
-        agent = Agent(services: services)
+        agent = Agent(model: configuredModel() ?? MockModel(services: services))
         orderProcessor = OrderProcessor(services: services)
     }
 }

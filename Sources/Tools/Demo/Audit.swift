@@ -188,7 +188,11 @@ struct Audit: Sendable {
                 let prompt = Plan.prompt(agent, number)
                 let said = messages.filter { $0["content"]?.string == prompt }.count
                 tally.expect(said, 1, "agent/a-\(agent) \"\(prompt)\"")
-                effects(answers[prompt] ?? [], expected: 1, "the answer to \"\(prompt)\"", &tally)
+                // Each attempt of a model call has its own key, so a kill can add one more key.
+                let calls = answers[prompt] ?? []
+                let attempts = min(max(1, Set(calls.map(\.idempotencyKey)).count), 1 + Self.kills)
+                effects(calls, expected: attempts, "the answer to \"\(prompt)\"", &tally)
+                tally.repeated += attempts - 1
             }
         }
         return tally

@@ -45,7 +45,9 @@ struct OutageTests {
                 }
             }
             for (kind, _, _) in Self.programs {
-                #expect(try await node.describe(kind, "a").status == "retrying", "\(kind)")
+                // Each attempt of a model call is a step of its own, with a sleep before it.
+                let waiting = kind == "agent" ? "sleeping" : "retrying"
+                #expect(try await node.describe(kind, "a").status == waiting, "\(kind)")
             }
             let back = outage == "failing" ? world : try await OutsideWorldServer.start(port: port)
             back.clearFaults()

@@ -1,0 +1,18 @@
+import ApusAgents
+import ApusNode
+import ExampleActors
+import Foundation
+
+struct Chats: Registry {
+    let chat: Chat
+
+    init() {
+        let delay = ProcessInfo.processInfo.environment["CHAT_DEMO_WORD_MS"].flatMap(Int.init) ?? 40
+        chat = Chat(model: configuredModel() ?? DemoModel(wordDelay: .milliseconds(delay)))
+    }
+}
+
+@main
+struct ChatNode {
+    static func main() async throws { try await ApusNode.run(Chats()) }
+}

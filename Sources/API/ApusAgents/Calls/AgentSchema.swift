@@ -1,0 +1,53 @@
+import Apus
+
+/// The library's tables. They are created on first use, so that an actor's `migrations` stay its own.
+enum AgentSchema {
+    /// The tables of every actor that calls a model.
+    case usage
+    /// The additional tables of a chat.
+    case chat
+
+    /// A statement that returns one row if the tables exist.
+    var probe: SQL {
+        "SELECT 1 FROM sqlite_master WHERE name = \(self == .usage ? "agent_usage" : "agent_exchanges")"
+    }
+
+    func exists(in db: Database) throws -> Bool { try !db.rows(probe).isEmpty }
+
+    func create(in db: Database) throws {
+        guard try !exists(in: db) else { return }
+        if self == .chat { try Self.usage.create(in: db) }
+        try db.execute(self == .usage ? Self.usageTables : Self.chatTables)
+    }
+
+    private static let usageTables: SQL = """
+        CREATE TABLE agent_usage (
+            scope TEXT PRIMARY KEY, parent TEXT, steps_max INTEGER, tokens_max INTEGER,
+            steps INTEGER NOT NULL DEFAULT 0, attempts INTEGER NOT NULL DEFAULT 0,
+            input_tokens INTEGER NOT NULL DEFAULT 0, output_tokens INTEGER NOT NULL DEFAULT 0,
+            cached_input_tokens INTEGER NOT NULL DEFAULT 0);
+        INSERT INTO agent_usage (scope) VALUES ('actor');
+        CREATE TABLE agent_attempts (
+            id INTEGER PRIMARY KEY, scope TEXT NOT NULL, outcome TEXT NOT NULL,
+            input_tokens INTEGER NOT NULL, output_tokens INTEGER NOT NULL DEFAULT 0,
+            cached_input_tokens INTEGER NOT NULL DEFAULT 0, is_estimated INTEGER NOT NULL DEFAULT 1,
+            error TEXT, started_at TEXT NOT NULL DEFAULT (datetime('now')))
+        """
+
+    private static let chatTables: SQL = """
+        CREATE TABLE agent_exchanges (
+            number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, status TEXT NOT NULL,
+            position INTEGER NOT NULL DEFAULT 1, error TEXT, finish_reason TEXT,
+            created_at TEXT NOT NULL DEFAULT (datetime('now')));
+        CREATE INDEX agent_unfinished ON agent_exchanges (number) WHERE status IN ('queued', 'running');
+        CREATE TABLE agent_messages (
+            exchange INTEGER NOT NULL, position INTEGER NOT NULL, parts TEXT NOT NULL,
+            PRIMARY KEY (exchange, position));
+        CREATE TABLE agent_calls (
+            exchange INTEGER NOT NULL, position INTEGER NOT NULL, place INTEGER NOT NULL,
+            state TEXT NOT NULL, approved INTEGER, output TEXT, PRIMARY KEY (exchange, position, place));
+        CREATE TABLE agent_summaries (
+            exchange INTEGER NOT NULL, position INTEGER NOT NULL, text TEXT NOT NULL,
+            PRIMARY KEY (exchange, position))
+        """
+}

@@ -1,0 +1,151 @@
+import Apus
+import ApusModels
+import Synchronization
+
+/// One request to a model, passed in memory from the turn that counts it to the step that sends it.
+///
+/// The conversation therefore never enters the run's history, and each counted attempt is sent at most once:
+/// after a crash the turn is replayed without executing, so the step finds no request and reports an
+/// interruption.
+final class ModelAttempt: Sendable {
+    typealias Observer = @Sendable (ModelDelta, StepAttempt) async throws -> Void
+
+    /// How long a cancelled request waits for the provider's first response. A request that is cut earlier
+    /// may or may not have arrived, and then the count of attempts is uncertain.
+    private static let cancellationGrace = Duration.seconds(1)
+
+    private struct State {
+        var id: Int?
+        /// The request until the step takes it.
+        var request: ModelRequest?
+        var cost = AttemptCost()
+        var hasResponded = false
+    }
+
+    private let state = Mutex(State())
+
+    /// Counts the request in the ledger, and holds it for the step.
+    func admit(
+        _ request: ModelRequest, in scope: String, isRetry: Bool, db: Database
+    ) throws -> UsageLedger.Admission {
+        let admission = try UsageLedger(db: db).admit(request, in: scope, isRetry: isRetry)
+        if case .admitted(let id) = admission { state.withLock { $0 = State(id: id, request: request) } }
+        return admission
+    }
+
+    /// Settles an attempt whose step was cancelled, and prevents the request if it has not been sent.
+    func settleAsStopped(in db: Database) throws {
+        let last = state.withLock { state in
+            defer { state.request = nil }
+            return state
+        }
+        guard let id = last.id else { return }
+        try UsageLedger(db: db).settle(id, as: last.request == nil ? .stopped : .unsent, last.cost)
+    }
+
+    /// Sends the request. Throws only if the step is cancelled.
+    /// - Parameter accept: Converts the response. An error fails the attempt.
+    fileprivate func send<Value>(
+        to model: any ChatModel, _ options: ModelOptions, step: StepAttempt, observer: Observer?,
+        accept: @Sendable (ModelResponse) throws -> Value
+    ) async throws -> AttemptOutcome<Value> {
+        try Task.checkCancellation()
+        let (request, wasAdmitted) = state.withLock { ($0.request.take(), $0.id != nil) }
+        let result: AttemptOutcome<Value>.Result
+        if var request {
+            request.outputTokensMax = request.outputTokensMax ?? options.outputTokensMax
+            request.temperature = request.temperature ?? options.temperature
+            step.delayHandover(upTo: options.handoverDelay)
+            do {
+                let response = try await respond(model, to: request, step: step, observer: observer)
+                state.withLock { $0.cost = .init(reported: response.usage, outputBytes: response.bytes) }
+                result = .success(value: try accept(response))
+            } catch {
+                try Task.checkCancellation()
+                result = .failure(reason: AttemptFailureReason(error))
+            }
+        } else if wasAdmitted {
+            // The step's previous attempt took the request and timed out.
+            let message = "the model sent no data for \(options.silence)"
+            result = .failure(reason: AttemptFailureReason(code: .interrupted, message: message))
+        } else {
+            result = .failure(reason: .interruption)
+        }
+        return AttemptOutcome(result: result, cost: state.withLock { $0.cost })
+    }
+
+    private func respond(
+        _ model: any ChatModel, to request: ModelRequest, step: StepAttempt, observer: Observer?
+    ) async throws -> ModelResponse {
+        let isCancelled = CancellationFlag()
+        let call = Task {
+            try await model.respond(to: request) { delta in
+                self.note(delta)
+                guard !isCancelled.isSet else { throw CancellationError() }
+                step.heartbeat()
+                try await observer?(delta, step)
+            }
+        }
+        return try await withTaskCancellationHandler {
+            try await call.value
+        } onCancel: {
+            isCancelled.set()
+            guard !state.withLock({ $0.hasResponded }) else { return call.cancel() }
+            Task {
+                try? await Task.sleep(for: Self.cancellationGrace)
+                call.cancel()
+            }
+        }
+    }
+
+    private func note(_ delta: ModelDelta) {
+        state.withLock { state in
+            state.hasResponded = true
+            switch delta {
+            case .text(let text), .reasoning(let text), .toolCallArguments(_, let text):
+                state.cost.outputBytes += text.utf8.count
+            case .usage(let usage): state.cost.reported = usage
+            case .toolCallStart, .keepAlive: break
+            }
+        }
+    }
+}
+
+private final class CancellationFlag: Sendable {
+    private let value = Atomic(false)
+    var isSet: Bool { value.load(ordering: .sequentiallyConsistent) }
+    func set() { value.store(true, ordering: .sequentiallyConsistent) }
+}
+
+extension ModelResponse {
+    fileprivate var bytes: Int { message.contentBytes }
+}
+
+extension Workflow {
+    /// Sends an admitted attempt in a step, and commits its usage together with `commit`.
+    mutating func send<Value>(
+        _ attempt: ModelAttempt, id: Int, to model: any ChatModel, _ options: ModelOptions,
+        observer: ModelAttempt.Observer? = nil, accept: @escaping @Sendable (ModelResponse) throws -> Value,
+        commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void
+    ) async throws -> AttemptOutcome<Value>.Result {
+        // The step itself is retried only to report a timeout. Each new request is a new step.
+        let retry = RetryPolicy(retries: 3, initial: .zero, retryOnTimeout: true)
+        let outcome: AttemptOutcome<Value> = try await step("model", retry: retry, timeout: options.silence) {
+            (step: StepAttempt) in
+            try await attempt.send(to: model, options, step: step, observer: observer, accept: accept)
+        } commit: { turn, outcome in
+            try UsageLedger(db: turn.db).settle(id, outcome)
+            if case .success(let value) = outcome.result { try commit(&turn, value) }
+        }
+        return outcome.result
+    }
+
+    /// Waits before the next attempt.
+    /// - Throws: ``ModelCallFailed`` if no retries remain.
+    mutating func backOff(
+        after reason: AttemptFailureReason, _ retries: inout RetryState, _ options: ModelOptions
+    ) async throws {
+        let delay = try retries.delay(after: reason, policy: options.retry, chance: random())
+        if delay > .zero { try await sleep("backoff", for: delay) }
+    }
+}

@@ -1,0 +1,40 @@
+import Apus
+import ApusModels
+
+/// The settings of a checkpointed model call.
+public struct ModelOptions: Sendable {
+    /// The retries of a failed attempt. An attempt that a crash interrupted does not use up a retry.
+    public var retry: RetryPolicy
+    /// The longest time that an attempt may receive no data. An attempt has no limit on its total duration.
+    public var silence: Duration
+    /// The time that an attempt may take to finish before a planned handover or shutdown interrupts it.
+    public var handoverDelay: Duration
+    /// The maximum length of a response, or `nil` for the model's default.
+    public var outputTokensMax: Int?
+    public var temperature: Double?
+
+    public init(
+        retry: RetryPolicy = RetryPolicy(retries: 5, initial: .milliseconds(250), jitter: 0.25),
+        silence: Duration = .minutes(2), handoverDelay: Duration = .seconds(20), outputTokensMax: Int? = nil,
+        temperature: Double? = nil
+    ) {
+        self.retry = retry
+        self.silence = silence
+        self.handoverDelay = handoverDelay
+        self.outputTokensMax = outputTokensMax
+        self.temperature = temperature
+    }
+}
+
+/// The error that a model call throws when no retries remain. Every replay throws it again.
+public struct ModelCallFailed: Error, Hashable, Sendable, Codable, CustomStringConvertible {
+    /// The class of the last failure.
+    public var code: ModelError.Code
+    /// The message of the last failure.
+    public var message: String
+    public var attempts: Int
+
+    public var description: String {
+        "the model call failed after \(attempts) attempt\(attempts == 1 ? "" : "s") (\(code)): \(message)"
+    }
+}

@@ -1,0 +1,187 @@
+import Apus
+import ApusModels
+
+/// Counts model attempts in the actor's database and enforces budgets.
+///
+/// Scopes form a tree: the actor, its answers, and their sub-agents. An attempt is charged to its scope and
+/// all ancestors. It is charged with an estimate before the request is sent, so a crash cannot hide it.
+struct UsageLedger {
+    static let rootScope = "actor"
+    /// The scope of the `generate` call whose tool the current task runs.
+    @TaskLocal static var toolScope: String?
+    /// Older rows of the attempt log are deleted. The totals are not affected.
+    private static let loggedAttemptsMax = 10_000
+
+    enum Admission: Codable, Sendable {
+        case admitted(attempt: Int)
+        case denied(error: BudgetExceeded)
+    }
+
+    private struct Limits: Decodable {
+        var parent: String?
+        var stepsMax: Int?
+        var tokensMax: Int?
+    }
+
+    private struct OpenAttempt: Decodable {
+        var scope: String
+        var inputTokens: Int
+    }
+
+    let db: Database
+
+    // MARK: Scopes
+
+    static func scope(ofExchange number: Int) -> String { "exchange-\(number)" }
+
+    static func usageQuery(_ scope: String) -> SQL {
+        """
+        SELECT steps, attempts, input_tokens, output_tokens, cached_input_tokens
+        FROM agent_usage WHERE scope = \(scope)
+        """
+    }
+
+    func usage(of scope: String) throws -> Usage {
+        try db.first(Usage.self, Self.usageQuery(scope)) ?? Usage()
+    }
+
+    /// Creates a scope, or changes its budget.
+    func open(_ scope: String, parent: String?, budget: Budget) throws {
+        try db.execute(
+            """
+            INSERT INTO agent_usage (scope, parent, steps_max, tokens_max)
+            VALUES (\(scope), \(parent), \(budget.steps), \(budget.tokens))
+            ON CONFLICT (scope) DO UPDATE SET steps_max = excluded.steps_max, tokens_max = excluded.tokens_max
+            """)
+    }
+
+    /// Deletes a scope and returns its usage, which its ancestors still include.
+    func close(_ scope: String) throws -> Usage {
+        let usage = try usage(of: scope)
+        try db.execute("DELETE FROM agent_usage WHERE scope = \(scope)")
+        return usage
+    }
+
+    /// Returns the scope that a call is charged to: the enclosing `generate`, the running answer or the actor.
+    func enclosingScope(_ toolScope: String?) throws -> String {
+        try AgentSchema.usage.create(in: db)
+        if let toolScope, try !lineage(of: toolScope).isEmpty { return toolScope }
+        guard try AgentSchema.chat.exists(in: db), let exchange = try Transcript(db: db).unfinished().first,
+            exchange.status == .running
+        else { return Self.rootScope }
+        return Self.scope(ofExchange: exchange.number)
+    }
+
+    // MARK: Attempts
+
+    /// Counts an attempt that is about to be sent, unless a budget is exhausted.
+    func admit(_ request: ModelRequest, in scope: String, isRetry: Bool) throws -> Admission {
+        let scopes = try lineage(of: scope)
+        for (name, budget) in scopes where budget != .unlimited {
+            let usage = try usage(of: name)
+            if usage.totalTokens >= budget.tokens ?? .max || !isRetry && usage.steps >= budget.steps ?? .max {
+                return .denied(error: BudgetExceeded(budget: budget, usage: usage))
+            }
+        }
+        var charge = Usage()
+        (charge.steps, charge.attempts) = (isRetry ? 0 : 1, 1)
+        charge.inputTokens = request.estimatedInputTokens
+        try add(charge, to: scopes.map(\.name))
+        let id = try db.execute(
+            """
+            INSERT INTO agent_attempts (scope, outcome, input_tokens)
+            VALUES (\(scope), 'unknown', \(charge.inputTokens))
+            """
+        ).lastRowID
+        try db.execute("DELETE FROM agent_attempts WHERE id <= \(Int(id) - Self.loggedAttemptsMax)")
+        return .admitted(attempt: Int(id))
+    }
+
+    /// Replaces the estimate of an attempt with its outcome.
+    func settle<Value>(_ attempt: Int, _ outcome: AttemptOutcome<Value>) throws {
+        switch outcome.result {
+        case .success: try settle(attempt, as: .completed, outcome.cost)
+        case .failure(let reason):
+            let result: Result =
+                if reason.isInterruption { .interrupted } else if reason.code == .unreachable {
+                    .unsent
+                } else if reason.isRejection { .rejected } else { .failed }
+            try settle(attempt, as: result, outcome.cost, error: reason.message)
+        }
+    }
+
+    /// The values of the column `outcome`, besides `unknown`.
+    enum Result: String, Codable { case completed, failed, rejected, unsent, interrupted, stopped }
+
+    /// Does nothing if the attempt is already settled.
+    func settle(_ attempt: Int, as result: Result, _ cost: AttemptCost, error: String? = nil) throws {
+        let query: SQL =
+            "SELECT scope, input_tokens FROM agent_attempts WHERE id = \(attempt) AND outcome = 'unknown'"
+        guard let open = try db.first(OpenAttempt.self, query) else { return }
+        let reported = cost.reported?.bounded ?? TokenUsage()
+        var tokens = reported
+        if result != .unsent, result != .rejected {
+            if tokens.inputTokens == 0 { tokens.inputTokens = open.inputTokens }
+            // A provider reports the output at the end, so the count of a partial response is too low.
+            if result != .completed || tokens.outputTokens == 0 {
+                tokens.outputTokens = max(tokens.outputTokens, estimatedTokens(bytes: cost.outputBytes))
+            }
+        }
+        try db.execute(
+            """
+            UPDATE agent_attempts SET outcome = \(result), input_tokens = \(tokens.inputTokens),
+                output_tokens = \(tokens.outputTokens), cached_input_tokens = \(tokens.cachedInputTokens),
+                is_estimated = \(tokens != reported), error = \(error)
+            WHERE id = \(attempt)
+            """)
+        var correction = Usage()
+        correction.attempts = result == .unsent ? -1 : 0
+        correction.inputTokens = tokens.inputTokens - open.inputTokens
+        correction.outputTokens = tokens.outputTokens
+        correction.cachedInputTokens = tokens.cachedInputTokens
+        try add(correction, to: try lineage(of: open.scope).map(\.name))
+    }
+
+    /// Returns a scope and its ancestors.
+    private func lineage(of scope: String) throws -> [(name: String, budget: Budget)] {
+        var lineage: [(name: String, budget: Budget)] = []
+        var next: String? = scope
+        while let name = next, !lineage.contains(where: { $0.name == name }),
+            let limits = try db.first(
+                Limits.self, "SELECT parent, steps_max, tokens_max FROM agent_usage WHERE scope = \(name)")
+        {
+            lineage.append((name, Budget(steps: limits.stepsMax, tokens: limits.tokensMax)))
+            next = limits.parent
+        }
+        return lineage
+    }
+
+    private func add(_ usage: Usage, to scopes: [String]) throws {
+        try db.execute(
+            """
+            UPDATE agent_usage SET steps = steps + \(usage.steps), attempts = attempts + \(usage.attempts),
+                input_tokens = input_tokens + \(usage.inputTokens),
+                output_tokens = output_tokens + \(usage.outputTokens),
+                cached_input_tokens = cached_input_tokens + \(usage.cachedInputTokens)
+            WHERE scope IN (\(scopes))
+            """)
+    }
+}
+
+extension TokenUsage {
+    /// The counts within a range that cannot refund a budget or overflow a total.
+    fileprivate var bounded: TokenUsage {
+        func bound(_ count: Int) -> Int { min(max(0, count), 1 << 32) }
+        return TokenUsage(
+            inputTokens: bound(inputTokens), outputTokens: bound(outputTokens),
+            cachedInputTokens: bound(cachedInputTokens))
+    }
+}
+
+extension Database {
+    /// Returns the total usage of this actor's model calls.
+    public func modelUsage() throws -> Usage {
+        guard try AgentSchema.usage.exists(in: self) else { return Usage() }
+        return try UsageLedger(db: self).usage(of: UsageLedger.rootScope)
+    }
+}

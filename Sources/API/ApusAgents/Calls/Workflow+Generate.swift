@@ -1,0 +1,97 @@
+import Apus
+import ApusModels
+
+/// The result of a tool loop.
+public struct Generation<Output: Sendable>: Sendable {
+    /// The text of the last response, or its decoded value.
+    public var output: Output
+    /// The messages that the loop added: the responses and the tool results.
+    public var messages: [ChatMessage]
+    public var finishReason: ModelResponse.FinishReason
+    /// The usage of the loop, including its sub-agents.
+    public var usage: Usage
+}
+
+extension Workflow {
+    /// Calls a model and runs its tool calls until it responds without one. Each call is checkpointed.
+    ///
+    /// The messages are stored in the run's history. For a long conversation with streaming, approval and
+    /// stop, use ``chat(model:system:tools:options:context:onAnswer:)``.
+    ///
+    /// ```swift
+    /// let reply = try await workflow.generate("reply", model: model, messages: [.user(question)], tools: [
+    ///     .step("getWeather", "Get the weather") { (city: String) in try await weather(in: city) }
+    /// ]).output
+    /// ```
+    /// - Throws: ``ModelCallFailed``, ``BudgetExceeded`` or ``InvalidTools``.
+    public mutating func generate(
+        _ name: String, model: any ChatModel, system: String? = nil, messages: [ChatMessage],
+        tools: [Tool<Definition>] = [], budget: Budget = .default, options: ModelOptions = ModelOptions()
+    ) async throws -> Generation<String> {
+        let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) { $0.message.text }
+        return try await loop.run(name, ModelRequest(system: system, messages: messages), in: &self)
+    }
+
+    /// Runs a tool loop and decodes its last response. A response that does not match the type is retried.
+    /// - Throws: ``ModelCallFailed``, ``BudgetExceeded`` or ``InvalidTools``.
+    public mutating func generate<Output: Codable & Sendable>(
+        _ name: String, model: any ChatModel, system: String? = nil, messages: [ChatMessage],
+        tools: [Tool<Definition>] = [], output: Output.Type, budget: Budget = .default,
+        options: ModelOptions = ModelOptions()
+    ) async throws -> Generation<Output> {
+        let schema = TypedSchema(output)
+        let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
+            try $0.output(schema)
+        }
+        let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)
+        return try await loop.run(name, request, in: &self)
+    }
+}
+
+private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
+    let model: any ChatModel
+    let tools: [Tool<Definition>]
+    let budget: Budget
+    let options: ModelOptions
+    let decode: @Sendable (ModelResponse) throws -> Output
+
+    func run(
+        _ name: String, _ request: ModelRequest, in workflow: inout Workflow<Definition>
+    ) async throws -> Generation<Output> {
+        let toolbox = try await Toolbox(tools, name: "\(name)-tools", in: &workflow)
+        try toolbox.rejectApprovals()
+        let (scope, outer) = ("generate-\(workflow.uuid())", UsageLedger.toolScope)
+        try await workflow.turn("\(name)-budget") { turn in
+            let ledger = UsageLedger(db: turn.db)
+            try ledger.open(scope, parent: try ledger.enclosingScope(outer), budget: budget)
+        }
+        let inputCount = request.messages.count
+        var request = request
+        request.tools = toolbox.definitions
+        var round = 0
+        while true {
+            let response: ModelResponse = try await workflow.callModel(
+                round == 0 ? name : "\(name)-\(round)", model, request, options, scope: scope
+            ) { response in
+                if response.message.toolCalls.isEmpty { _ = try decode(response) }
+                return response
+            }
+            request.messages.append(response.message)
+            let calls = response.message.toolCalls
+            guard !calls.isEmpty else {
+                let usage: Usage = try await workflow.turn("\(name)-usage") {
+                    try UsageLedger(db: $0.db).close(scope)
+                }
+                return Generation(
+                    output: try decode(response), messages: Array(request.messages[inputCount...]),
+                    finishReason: response.finishReason, usage: usage)
+            }
+            let outputs: [ToolOutput] = try await workflow.forEach("\(name)-calls-\(round)", over: calls) {
+                branch, call in
+                try await toolbox.run(call, ToolSite(usageScope: scope), in: &branch)
+            }
+            request.messages.append(.tool(zip(calls, outputs).map { $1.result(of: $0) }))
+            round += 1
+        }
+    }
+}

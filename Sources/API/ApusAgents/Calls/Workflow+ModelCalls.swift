@@ -1,0 +1,73 @@
+import Apus
+import ApusModels
+
+extension Workflow {
+    /// Calls a model once, with finite retries, and records the response.
+    ///
+    /// Use this method to write your own agent loop. It does not run the tools that the response calls. Each
+    /// attempt is counted in the actor's database, and against the budget of an enclosing answer.
+    ///
+    /// ```swift
+    /// let response = try await workflow.callModel("plan", model: model, ModelRequest(messages: messages))
+    /// ```
+    /// - Throws: ``ModelCallFailed`` or ``BudgetExceeded``.
+    public mutating func callModel(
+        _ name: String, model: any ChatModel, _ request: ModelRequest, options: ModelOptions = ModelOptions()
+    ) async throws -> ModelResponse {
+        try await callModel(name, model, request, options, scope: UsageLedger.toolScope) { $0 }
+    }
+
+    /// Calls a model once and decodes its response. A response that does not match the type is retried.
+    /// - Throws: ``ModelCallFailed`` or ``BudgetExceeded``.
+    public mutating func callModel<Output: Codable & Sendable>(
+        _ name: String, model: any ChatModel, _ request: ModelRequest, output: Output.Type,
+        options: ModelOptions = ModelOptions()
+    ) async throws -> Output {
+        let schema = TypedSchema(output)
+        var request = request
+        request.outputSchema = schema.json
+        return try await callModel(name, model, request, options, scope: UsageLedger.toolScope) {
+            try $0.output(schema)
+        }
+    }
+
+    mutating func callModel<Value: Codable & Sendable>(
+        _ name: String, _ model: any ChatModel, _ request: ModelRequest, _ options: ModelOptions,
+        scope: String?, accept: @escaping @Sendable (ModelResponse) throws -> Value
+    ) async throws -> Value {
+        let result: CallResult<Value> = try await loop(name, state: RetryState()) { loop, retries in
+            let (attempt, isRetry) = (ModelAttempt(), retries.attempts > 0)
+            let admission: UsageLedger.Admission = try await loop.turn("count") { turn in
+                let scope = try UsageLedger(db: turn.db).enclosingScope(scope)
+                return try attempt.admit(request, in: scope, isRetry: isRetry, db: turn.db)
+            }
+            switch admission {
+            case .denied(let error): return .done(.denied(error: error))
+            case .admitted(let id):
+                switch try await loop.send(
+                    attempt, id: id, to: model, options, accept: accept, commit: { _, _ in })
+                {
+                case .success(let value): return .done(.success(value: value))
+                case .failure(let reason):
+                    do { try await loop.backOff(after: reason, &retries, options) } catch let error
+                        as ModelCallFailed
+                    {
+                        return .done(.failed(error: error))
+                    }
+                    return .again
+                }
+            }
+        }
+        switch result {
+        case .success(let value): return value
+        case .failed(let error): throw error
+        case .denied(let error): throw error
+        }
+    }
+}
+
+private enum CallResult<Value: Codable & Sendable>: Codable, Sendable {
+    case success(value: Value)
+    case failed(error: ModelCallFailed)
+    case denied(error: BudgetExceeded)
+}

@@ -1,0 +1,119 @@
+/// One change of an answer, as a reader receives it.
+public enum AnswerEvent: Hashable, Sendable, Codable {
+    /// The answer begins. Discard any earlier events, because a reader restarts here after a failover.
+    case start(id: String)
+    /// A model response begins.
+    case stepStart
+    /// The output since `stepStart` was withdrawn, because its attempt failed.
+    case stepReset
+    case text(delta: String)
+    case reasoning(delta: String)
+    /// The model has begun to write a tool call.
+    case toolStart(id: String, name: String)
+    case toolArguments(id: String, delta: String)
+    /// A tool call is complete, or its state has changed.
+    case tool(use: ToolUse)
+    /// The last event.
+    case end(answer: Answer)
+}
+
+/// Tracks the part of one step that a reader has received, and computes the events that the reader lacks.
+///
+/// The stored message is authoritative. If the streamed output differs from it in any way, the step is reset
+/// and sent again, so the reader always ends with exactly the stored content.
+struct AnswerCursor {
+    let step: MessageKey
+    private var shown: [Exchange.Part] = []
+    private var hasStarted = false
+    /// Whether `shown` is the stored message, which makes the remaining deltas obsolete.
+    private var isStored = false
+
+    init(step: MessageKey) { self.step = step }
+
+    /// Creates a cursor for a reader that has the stored message, but not the current states of its calls.
+    init(step: MessageKey, continuing parts: [Exchange.Part]) {
+        self.step = step
+        shown = parts.map { if case .tool(let use) = $0 { Self.draft(use.id, use.name) } else { $0 } }
+        (hasStarted, isStored) = (true, true)
+    }
+
+    mutating func apply(_ event: LiveEvent) -> [AnswerEvent] {
+        guard !isStored else { return [] }
+        switch event {
+        case .text(let text):
+            shown.merge(.text(text: text))
+            return start() + [.text(delta: text)]
+        case .reasoning(let text):
+            shown.merge(.reasoning(text: text))
+            return start() + [.reasoning(delta: text)]
+        case .callStart(let place, let name):
+            let id = CallKey(message: step, place: place).id
+            shown.append(Self.draft(id, name))
+            return start() + [.toolStart(id: id, name: name)]
+        case .callArguments(let place, let text):
+            let id = CallKey(message: step, place: place).id
+            // The start of the call is missing if the stream was trimmed.
+            return shown.toolUses.contains { $0.id == id } ? [.toolArguments(id: id, delta: text)] : []
+        case .reset: return reset()
+        case .changed: return []
+        }
+    }
+
+    /// Returns the events that turn the shown parts into the stored parts.
+    mutating func reconcile(with stored: [Exchange.Part]) -> [AnswerEvent] {
+        var events = isPrefix(of: stored) ? [] : reset()
+        if !stored.isEmpty { events += start() }
+        for (index, part) in stored.enumerated() {
+            let old = index < shown.count ? shown[index] : nil
+            switch part {
+            case .text(let text):
+                if let rest = Self.rest(of: text, after: old) { events.append(.text(delta: rest)) }
+            case .reasoning(let text):
+                if let rest = Self.rest(of: text, after: old) { events.append(.reasoning(delta: rest)) }
+            case .tool(let use):
+                if old == nil { events.append(.toolStart(id: use.id, name: use.name)) }
+                if old != part { events.append(.tool(use: use)) }
+            }
+        }
+        (shown, isStored) = (stored, true)
+        return events
+    }
+
+    private func isPrefix(of stored: [Exchange.Part]) -> Bool {
+        guard shown.count <= stored.count else { return false }
+        return shown.indices.allSatisfy { index in
+            switch (shown[index], stored[index]) {
+            case (.text(let old), .text(let new)), (.reasoning(let old), .reasoning(let new)):
+                // Bytes are compared, because a delta can end in the middle of a character.
+                index == shown.count - 1 ? new.utf8.starts(with: old.utf8) : new.utf8.elementsEqual(old.utf8)
+            case (.tool(let old), .tool(let new)): old.id == new.id && old.name == new.name
+            default: false
+            }
+        }
+    }
+
+    private static func rest(of text: String, after old: Exchange.Part?) -> String? {
+        let count =
+            switch old {
+            case .text(let old), .reasoning(let old): old.utf8.count
+            case .tool, nil: 0
+            }
+        return count < text.utf8.count ? String(decoding: text.utf8.dropFirst(count), as: UTF8.self) : nil
+    }
+
+    /// A call as it is known before it is stored. It equals no stored call, because those with output have
+    /// a finished state.
+    private static func draft(_ id: String, _ name: String) -> Exchange.Part {
+        .tool(use: ToolUse(id: id, name: name, arguments: "", state: .running, output: ""))
+    }
+
+    private mutating func start() -> [AnswerEvent] {
+        defer { hasStarted = true }
+        return hasStarted ? [] : [.stepStart]
+    }
+
+    private mutating func reset() -> [AnswerEvent] {
+        defer { shown = [] }
+        return shown.isEmpty ? [] : [.stepReset]
+    }
+}

@@ -1,0 +1,193 @@
+import Apus
+import ApusModels
+import Synchronization
+
+/// Produces one answer: calls the model and its tools until the model responds without a tool call.
+///
+/// A stop has already updated the transcript when its signal arrives. Each write of the run therefore checks
+/// that the answer is still running, and the signal only cancels the remaining work.
+final class AnswerRun<Definition: ChatAgent>: Sendable {
+    /// Further calls of one response get an error result.
+    private static var callsMax: Int { 128 }
+
+    /// A model response and the treatment of its tool calls, which a deploy must not change afterward.
+    private struct Reply: Codable, Sendable {
+        struct Treatment: Codable, Sendable { var needsApproval, isWorkflow: Bool }
+
+        var response: ModelResponse
+        var treatments: [Treatment]
+
+        func calls(in step: MessageKey) -> [PendingCall] {
+            zip(response.message.toolCalls, treatments).enumerated().map { place, pair in
+                PendingCall(
+                    key: CallKey(message: step, place: place), call: pair.0,
+                    needsApproval: pair.1.needsApproval, isWorkflow: pair.1.isWorkflow)
+            }
+        }
+    }
+
+    private let exchange: Int
+    private let planner: StepPlanner
+    private let model: any ChatModel
+    /// The latest attempt of this execution, whose usage is settled if a stop cancels its step.
+    private let latestAttempt = Mutex<ModelAttempt?>(nil)
+
+    init(exchange: Int, planner: StepPlanner, model: any ChatModel) {
+        self.exchange = exchange
+        self.planner = planner
+        self.model = model
+    }
+
+    func run(with tools: [Tool<Definition>], in workflow: inout Workflow<Definition>) async throws {
+        let ending: (status: AnswerStatus, error: String?)
+        do {
+            let toolbox = try await Toolbox(tools, name: "tools", in: &workflow)
+            guard try await !runUntilStopped(toolbox, &workflow) else { return }
+            ending = (.stopped, nil)
+        } catch let error as InvalidTools {
+            ending = (.failed, error.description)
+        } catch let failure as StepFailure {
+            ending = (.failed, failure.message)
+        } catch let failure as BranchesFailed {
+            ending = (.failed, failure.description)
+        }
+        try await workflow.turn("end") { [self] turn in
+            try latestAttempt.withLock { $0 }?.settleAsStopped(in: turn.db)
+            guard let row = try runningExchange(turn.db) else { return }
+            try turn.interrupt(row, as: ending.status, error: ending.error)
+        }
+    }
+
+    /// Returns `false` if a stop signal cancelled the work.
+    ///
+    /// Most steps share one wait for the stop signal. A step with a workflow tool runs outside that wait,
+    /// because cancelling it would also cancel the tool's compensation.
+    private func runUntilStopped(
+        _ toolbox: Toolbox<Definition>, _ workflow: inout Workflow<Definition>
+    ) async throws -> Bool {
+        let isStop: @Sendable (ChatSignal) -> Bool = { [exchange] in $0 == .stopped(exchange: exchange) }
+        return try await workflow.loop("answer") { loop in
+            let outcome = try await loop.run("work", until: \.chat.signals, where: isStop) {
+                [self] branch -> [PendingCall] in
+                try await branch.loop("steps", state: CallProgress()) { loop, progress in
+                    try await step(toolbox, &progress, &loop)
+                }
+            }
+            guard case .finished(let calls) = outcome else { return .done(false) }
+            guard !calls.isEmpty else { return .done(true) }
+            try await CallRunner(toolbox: toolbox, watchesForStop: true).run(calls, in: &loop)
+            try await loop.rollbackCheckpoint("results-stored")
+            return .again
+        }
+    }
+
+    /// Makes one attempt and runs the resulting calls.
+    /// - Returns: `.done` with the calls if they include a workflow tool, or without calls at the end.
+    private func step(
+        _ toolbox: Toolbox<Definition>, _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
+    ) async throws -> LoopStep<[PendingCall]> {
+        let attempt = ModelAttempt()
+        let plan: StepPlanner.Plan = try await workflow.turn("plan") { [self, progress] turn in
+            latestAttempt.withLock { $0 = attempt }
+            return try planner.plan(exchange, progress, toolbox, attempt, in: &turn)
+        }
+        let calls: [PendingCall]
+        switch plan {
+        case .end: return .done([])
+        case .resume(let pending): calls = pending
+        case .summarize(let id, let lastCovered, let tokens):
+            try await summarize(attempt, id, through: lastCovered, tokens, &progress, &workflow)
+            return .again
+        case .respond(let id, let key, let tokens):
+            switch try await respond(attempt, id, at: key, toolbox, &workflow) {
+            case .success(let reply): calls = reply.calls(in: key)
+            case .failure(let reason):
+                if reason.code == .contextTooLong, planner.options.compaction != nil,
+                    tokens < progress.rejectedTokens, progress.shrink(from: tokens)
+                {
+                    progress.rejectedTokens = tokens
+                    return .again
+                }
+                try await workflow.backOff(after: reason, &progress.retries, planner.options.model)
+                return .again
+            }
+        }
+        (progress.retries, progress.rejectedTokens) = (RetryState(), .max)
+        guard !calls.isEmpty, !calls.contains(where: \.isWorkflow) else { return .done(calls) }
+        try await CallRunner(toolbox: toolbox, watchesForStop: false).run(calls, in: &workflow)
+        return .again
+    }
+
+    private func respond(
+        _ attempt: ModelAttempt, _ id: Int, at key: MessageKey, _ toolbox: Toolbox<Definition>,
+        _ workflow: inout Workflow<Definition>
+    ) async throws -> AttemptOutcome<Reply>.Result {
+        let writer = LiveWriter(key)
+        return try await workflow.send(
+            attempt, id: id, to: model, planner.options.model,
+            observer: { try await writer.write($0, in: $1) },
+            accept: { response in
+                let treatments = response.message.toolCalls.prefix(Self.callsMax).map {
+                    Reply.Treatment(
+                        needsApproval: toolbox.needsApproval($0), isWorkflow: toolbox.isWorkflow($0))
+                }
+                return Reply(response: response, treatments: treatments)
+            }, commit: { [self] turn, reply in try store(reply, at: key, in: &turn) })
+    }
+
+    private func store(_ reply: Reply, at key: MessageKey, in turn: inout Turn<Definition>) throws {
+        let count = reply.response.message.toolCalls.count
+        guard let row = try runningExchange(turn.db) else {
+            // Failing the step keeps its tool calls from starting before the stop signal arrives.
+            if count > 0 { throw Unretryable("the answer was stopped") }
+            return
+        }
+        try turn.insert(reply.response.message.parts, at: key)
+        guard count > 0 else { return try turn.end(row, as: .completed, reason: reply.response.finishReason) }
+        for place in 0..<count {
+            let isAllowed = place < reply.treatments.count
+            let state: ToolUse.State =
+                !isAllowed ? .failed : reply.treatments[place].needsApproval ? .awaitingApproval : .running
+            let output = isAllowed ? nil : "Not run: a response can have at most \(Self.callsMax) tool calls."
+            try turn.db.execute(
+                "INSERT INTO agent_calls VALUES (\(exchange), \(key.position), \(place), \(state), NULL, \(output))"
+            )
+        }
+        turn.publish(.changed, in: key)
+    }
+
+    private func summarize(
+        _ attempt: ModelAttempt, _ id: Int, through last: MessageKey, _ contextTokens: Int,
+        _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
+    ) async throws {
+        let options = planner.options
+        let result: AttemptOutcome<String>.Result = try await workflow.send(
+            attempt, id: id, to: options.compaction?.model ?? model, options.model,
+            accept: { response in
+                let text = response.message.text
+                if text.allSatisfy(\.isWhitespace) {
+                    throw ModelError(.invalidResponse, "the summary is empty")
+                }
+                return text
+            },
+            commit: { turn, text in
+                try turn.db.execute(
+                    "INSERT OR REPLACE INTO agent_summaries VALUES (\(last.exchange), \(last.position), \(text))"
+                )
+            })
+        guard case .failure(let reason) = result else {
+            progress.retries = RetryState()
+            return
+        }
+        if reason.code == .contextTooLong, progress.shrink(from: contextTokens) { return }
+        do {
+            try await workflow.backOff(after: reason, &progress.retries, options.model)
+        } catch is ModelCallFailed {
+            (progress.retries, progress.skipsCompaction) = (RetryState(), true)
+        }
+    }
+
+    private func runningExchange(_ db: Database) throws -> ExchangeRow? {
+        try Transcript(db: db).exchange(exchange).flatMap { $0.status == .running ? $0 : nil }
+    }
+}

@@ -1,0 +1,64 @@
+import Apus
+import ApusModels
+
+/// Runs the tool calls of one step of a chat in parallel, each after its approval.
+struct CallRunner<Definition: ChatAgent>: Sendable {
+    private typealias Work = @Sendable (inout Workflow<Definition>) async throws -> ToolOutput
+
+    let toolbox: Toolbox<Definition>
+    /// Whether each call waits for its own stop signal, because no enclosing operation does.
+    let watchesForStop: Bool
+
+    func run(_ calls: [PendingCall], in workflow: inout Workflow<Definition>) async throws {
+        // A single call needs no fork, which saves a commit.
+        guard calls.count > 1 else { return try await run(calls[0], in: &workflow) }
+        try await workflow.forEach("calls", over: calls) { branch, call in try await run(call, in: &branch) }
+    }
+
+    private func run(_ pending: PendingCall, in workflow: inout Workflow<Definition>) async throws {
+        let key = pending.key
+        if pending.needsApproval, try await !isApproved(key, &workflow) { return }
+        let site = ToolSite<Definition> { turn, output in
+            let changes = try turn.db.execute(
+                """
+                UPDATE agent_calls SET state = \(output.isError ? ToolUse.State.failed : .succeeded),
+                    output = \(output.content)
+                WHERE \(key.condition) AND state = 'running'
+                """)
+            guard changes.changedRows > 0 else { return false }
+            turn.publish(.changed, in: key.message)
+            return true
+        }
+        try await toolbox.run(pending.call, site, in: &workflow) { [watchesForStop] scope, work in
+            watchesForStop ? try await Self.runUntilStopped(key, work, &scope) : try await work(&scope)
+        }
+    }
+
+    /// Waits until the call's row no longer awaits approval. A signal alone decides nothing.
+    private func isApproved(_ key: CallKey, _ workflow: inout Workflow<Definition>) async throws -> Bool {
+        try await workflow.loop("approval") { loop in
+            let state: ToolUse.State? = try await loop.turn("read") {
+                try Transcript(db: $0.db).call(key)?.state
+            }
+            guard state == .awaitingApproval else { return .done(state == .running) }
+            _ = try await loop.next("wait", from: \.chat.signals) {
+                $0 == .callDecided(id: key.id) || $0 == .callStopped(id: key.id)
+            }
+            return .again
+        }
+    }
+
+    private static func runUntilStopped(
+        _ key: CallKey, _ work: @escaping Work, _ workflow: inout Workflow<Definition>
+    ) async throws -> ToolOutput? {
+        let isStop: @Sendable (ChatSignal) -> Bool = { $0 == .callStopped(id: key.id) }
+        let outcome = try await workflow.run("tool-or-stop", until: \.chat.signals, where: isStop) {
+            branch -> ToolOutput in
+            do { return try await work(&branch) } catch let failure as BranchesFailed {
+                throw ToolError(failure.branches.first?.message ?? failure.description)
+            }
+        }
+        guard case .finished(let output) = outcome else { return nil }
+        return output
+    }
+}

@@ -1,0 +1,83 @@
+import Apus
+import ApusModels
+
+/// The actions of a chat. A token with the `call` scope may use them.
+public struct ChatActions<Definition: ChatAgent>: Declarations {
+    /// Selects the answers to stop.
+    public struct Stop: Codable, Sendable {
+        /// The ID of one prompt. The default stops the running answer and all queued answers.
+        public var id: String?
+
+        public init(id: String? = nil) { self.id = id }
+    }
+
+    /// Stores a prompt and returns its ID.
+    public let prompt = ActorAction<Definition, Prompt, String> { turn, prompt in try turn.submit(prompt) }
+
+    /// Stops answers, and returns the IDs of their prompts.
+    public let stop = ActorAction<Definition, Stop?, [String]> { turn, stop in
+        try turn.stopAnswers(messageID: stop?.id)
+    }
+
+    /// Approves or denies a tool call.
+    public let approve = ActorAsyncAction<Definition, Approval, NoOutput> { context, approval in
+        try await context.decide([approval])
+    }
+
+    /// Returns a page of the transcript.
+    public let transcript = ActorQueryWithInput<Definition, TranscriptPage?, [Exchange]> { view, page in
+        try view.db.transcript(page ?? TranscriptPage())
+    }
+
+    /// Returns the total usage of the chat.
+    public let usage = ActorQuery<Definition, Usage> { view in try view.db.modelUsage() }
+
+    /// Streams the answer to the prompt with the given ID, from its start until it is finished.
+    public let follow = ActorStreamAction<Definition, String, AnswerEvent> { context, id, stream in
+        let reader = AnswerReader(context: context)
+        // A position makes the client reconnect after a failover. The answer then restarts with `start`.
+        try await reader.follow(try await reader.exchange(id: id), endsAtPause: false) { events in
+            for event in events { try await stream.yield(event, position: "start") }
+        }
+    }
+
+    /// Returns a page of the transcript as JSON text, in the format of `GET /chat/messages`.
+    public let uiMessages = ActorAsyncAction<Definition, TranscriptPage?, String> { context, page in
+        try await AnswerReader(context: context).uiMessages(page ?? TranscriptPage()).description
+    }
+
+    /// Streams the assistant message with the given ID as UI message chunks, each as JSON text.
+    public let uiStream = ActorStreamAction<Definition, String, String> { context, id, stream in
+        let reader = AnswerReader(context: context)
+        var encoder = UIMessageEncoder()
+        try await reader.follow(try await reader.exchange(messageID: id), endsAtPause: false) { events in
+            for chunk in events.flatMap({ encoder.chunks(for: $0) }) {
+                try await stream.yield(chunk.description)
+            }
+        }
+    }
+
+    public init() {}
+}
+
+/// A group of actions that includes the actions of a chat, and makes them available to Swift clients.
+///
+/// ```swift
+/// struct Actions: ChatActionGroup {
+///     let chat = ChatActions<Support>()
+///     let notes = Query<[String]> { try $0.db.query(String.self, "SELECT text FROM notes") }
+/// }
+/// ```
+public protocol ChatActionGroup: Declarations {
+    associatedtype Definition: ChatAgent
+    var chat: ChatActions<Definition> { get }
+}
+
+extension ChatActionGroup {
+    public var prompt: ActorAction<Definition, Prompt, String> { chat.prompt }
+    public var stop: ActorAction<Definition, ChatActions<Definition>.Stop?, [String]> { chat.stop }
+    public var approve: ActorAsyncAction<Definition, Approval, NoOutput> { chat.approve }
+    public var transcript: ActorQueryWithInput<Definition, TranscriptPage?, [Exchange]> { chat.transcript }
+    public var usage: ActorQuery<Definition, Usage> { chat.usage }
+    public var follow: ActorStreamAction<Definition, String, AnswerEvent> { chat.follow }
+}

@@ -1,0 +1,95 @@
+import Apus
+
+/// An actor whose run is a chat with a model.
+///
+/// The protocol provides the actions, queues and HTTP routes of a chat. Call `Workflow.chat` in `run`.
+///
+/// ```swift
+/// struct Support: ChatAgent {
+///     let model: any ChatModel
+///
+///     func run(_ workflow: inout Workflow<Self>) async throws {
+///         try await workflow.chat(model: model, system: "You help customers.", tools: [
+///             .step("getWeather", "Get the weather") { (city: String) in try await weather(in: city) }
+///         ])
+///     }
+/// }
+/// ```
+///
+/// To add your own actions, queues or events, declare a ``ChatActionGroup``, a ``ChatQueueGroup`` or a
+/// ``ChatEventGroup``.
+public protocol ChatAgent: DurableActor where OnRequestOutput == ActorHTTPResponse {
+    associatedtype Actions = ChatActions<Self>
+    associatedtype Queues: ChatQueueGroup = ChatQueues
+    associatedtype Events: ChatEventGroup = ChatEvents
+
+    /// Decides whether a caller may approve or deny a tool call. The default allows every caller.
+    func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool
+}
+
+extension ChatAgent {
+    public func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool { true }
+
+    public func onRequest(
+        _ context: ActionContext<Self>, _ request: ActorHTTPRequest
+    ) async throws -> ActorHTTPResponse {
+        try await context.chatResponse(to: request) ?? .text("no such route", status: .notFound)
+    }
+}
+
+/// A group of queues that includes the queues of a chat.
+///
+/// ```swift
+/// struct Queues: ChatQueueGroup {
+///     let chat = ChatQueues()
+///     let payments = Queue<Payment>()
+/// }
+/// ```
+public protocol ChatQueueGroup: Declarations {
+    var chat: ChatQueues { get }
+}
+
+extension ChatQueueGroup {
+    /// See ``ChatQueues/prompts``.
+    public var prompts: CompletableQueue<Prompt, Answer> { chat.prompts }
+}
+
+/// The queues of a chat.
+public struct ChatQueues: ChatQueueGroup {
+    /// Prompts from other actors, which can wait for the answer. They wait here while the chat is busy.
+    public let prompts = CompletableQueue<Prompt, Answer>(messageBytesMax: 1 << 20)
+    let signals = Queue<ChatSignal>(name: "chat-signals", capacity: 10_000)
+
+    public var chat: ChatQueues { self }
+
+    public init() {}
+}
+
+/// A group of events that includes the events of a chat, as the property `let chat = ChatEvents()`.
+public protocol ChatEventGroup: Declarations {
+    var chat: ChatEvents { get }
+}
+
+extension ChatEventGroup {
+    /// See ``ChatEvents/prompted``.
+    public var prompted: Event<String> { chat.prompted }
+}
+
+/// The events of a chat.
+public struct ChatEvents: ChatEventGroup {
+    /// The ID of each accepted prompt, so that other clients can follow its answer.
+    public let prompted = Event<String>()
+
+    public var chat: ChatEvents { self }
+
+    public init() {}
+}
+
+/// Wakes a part of the run after a command has changed the database. A signal cannot approve a call.
+enum ChatSignal: Hashable, Codable, Sendable {
+    /// An exchange is waiting to be answered.
+    case submitted
+    case stopped(exchange: Int)
+    case callStopped(id: String)
+    case callDecided(id: String)
+}

@@ -1,0 +1,145 @@
+import ApusModels
+
+/// A user's message to a chat.
+public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolation {
+    /// The treatment of a prompt that arrives while an answer is unfinished.
+    public enum BusyPolicy: String, Hashable, Sendable, Codable, CaseIterable {
+        /// The prompt is answered after the earlier prompts.
+        case queue
+        /// The unfinished answers are stopped.
+        case interrupt
+        /// The request fails with `chat_busy`.
+        case reject
+    }
+
+    /// The text, up to 256 KiB.
+    public var content: String
+    /// Identifies the prompt within the chat, so that sending it twice has no effect. The default is generated.
+    public var id: String?
+    /// The default is ``BusyPolicy/queue``.
+    public var whenBusy: BusyPolicy?
+
+    public init(_ content: String, id: String? = nil, whenBusy: BusyPolicy? = nil) {
+        self.content = content
+        self.id = id
+        self.whenBusy = whenBusy
+    }
+
+    public init(stringLiteral content: String) { self.init(content) }
+}
+
+/// The status of the answer to a prompt.
+public enum AnswerStatus: String, Hashable, Sendable, Codable, CaseIterable {
+    case queued
+    /// The answer is in progress or waits for approval.
+    case running
+    case completed
+    case stopped
+    case failed
+
+    public var isFinished: Bool { self != .queued && self != .running }
+}
+
+/// The outcome of a prompt, without the individual steps.
+public struct Answer: Hashable, Sendable, Codable {
+    /// The prompt's ID.
+    public var id: String
+    public var status: AnswerStatus
+    /// The text of the last model response.
+    public var text: String
+    /// The cause of the status `failed`.
+    public var error: String?
+    /// The finish reason of the last model response, if the answer is completed.
+    public var finishReason: ModelResponse.FinishReason?
+    public var usage: Usage
+}
+
+/// A prompt together with everything that the agent did to answer it.
+public struct Exchange: Hashable, Sendable, Codable {
+    /// One part of a model response.
+    public enum Part: Hashable, Sendable, Codable {
+        case text(text: String)
+        case reasoning(text: String)
+        case tool(use: ToolUse)
+    }
+
+    /// The position in the chat, starting at 1.
+    public var number: Int
+    public var prompt: String
+    /// The parts of each committed model response.
+    public var steps: [[Part]]
+    public var answer: Answer
+
+    /// The tool calls of all steps.
+    public var toolUses: [ToolUse] { steps.flatMap(\.toolUses) }
+}
+
+/// A tool call and its progress.
+public struct ToolUse: Hashable, Sendable, Codable {
+    public enum State: String, Hashable, Sendable, Codable, CaseIterable {
+        case awaitingApproval
+        case running
+        case succeeded
+        case failed
+        case denied
+
+        public var isFinished: Bool { self != .awaitingApproval && self != .running }
+    }
+
+    /// Identifies the call within the chat. Use it to approve the call.
+    public var id: String
+    public var name: String
+    /// The arguments as the model wrote them, normally a JSON object.
+    public var arguments: String
+    public var state: State
+    /// The decision, if the call needed approval and received one.
+    public var isApproved: Bool?
+    /// The result or error message that the model receives.
+    public var output: String?
+}
+
+/// A decision about a tool call that awaits approval.
+public struct Approval: Hashable, Sendable, Codable {
+    /// The ID of the ``ToolUse``.
+    public var id: String
+    public var approved: Bool
+    /// The reason for a denial, which the model receives.
+    public var reason: String?
+
+    public init(id: String, approved: Bool, reason: String? = nil) {
+        self.id = id
+        self.approved = approved
+        self.reason = reason
+    }
+}
+
+extension [Exchange.Part] {
+    var toolUses: [ToolUse] { compactMap { if case .tool(let use) = $0 { use } else { nil } } }
+
+    var text: String { compactMap { if case .text(let text) = $0 { text } else { nil } }.joined() }
+
+    /// Whether the step can only continue after an approval.
+    var isPaused: Bool {
+        let states = toolUses.map(\.state)
+        return states.contains(.awaitingApproval) && !states.contains(.running)
+    }
+
+    /// Appends a part, and merges it into the last part if both are text or both are reasoning.
+    mutating func merge(_ part: Exchange.Part) {
+        switch part {
+        case .text(""), .reasoning(""): return
+        case .text(let more):
+            guard case .text(var text)? = last else { break }
+            removeLast()
+            text += more
+            return append(.text(text: text))
+        case .reasoning(let more):
+            guard case .reasoning(var text)? = last else { break }
+            removeLast()
+            text += more
+            return append(.reasoning(text: text))
+        case .tool: break
+        }
+        append(part)
+    }
+}

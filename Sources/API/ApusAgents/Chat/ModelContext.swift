@@ -1,0 +1,111 @@
+import Apus
+import ApusModels
+
+/// The policy that keeps a long chat within the model's context window.
+///
+/// The model summarizes the older messages, and later requests contain the summary instead of them. The
+/// transcript keeps all messages.
+public struct Compaction: Sendable {
+    /// The estimated size of the conversation above which it is summarized.
+    public var thresholdTokens: Int
+    /// The model that writes summaries, or `nil` for the chat's model.
+    public var model: (any ChatModel)?
+    /// The system prompt of a request for a summary.
+    public var instructions: String
+
+    public init(
+        thresholdTokens: Int = 100_000, model: (any ChatModel)? = nil,
+        instructions: String = """
+        Summarize the conversation for an assistant that will continue it without the original. Keep the \
+        user's goals, decisions, names, numbers and identifiers, the results of tools, and unfinished work.
+        """
+    ) {
+        self.thresholdTokens = thresholdTokens
+        self.model = model
+        self.instructions = instructions
+    }
+}
+
+/// The part of a transcript that a model receives: the latest summary and the messages after it.
+struct ModelContext {
+    struct Summary: Decodable {
+        var exchange: Int
+        var position: Int
+        var text: String
+    }
+
+    /// The limit for each message or tool result in a request for a summary.
+    private static let excerptBytesMax = 16 << 10
+
+    private let summary: Summary?
+    /// The current prompt, if the summary covers it. The model always receives its exact words.
+    private let coveredPrompt: StoredMessage?
+    private let recent: [StoredMessage]
+
+    /// Loads the context of an exchange. Prompts that are queued behind the exchange are excluded.
+    init(exchange: Int, db: Database) throws {
+        let transcript = Transcript(db: db)
+        summary = try db.first(
+            Summary.self,
+            "SELECT exchange, position, text FROM agent_summaries ORDER BY exchange DESC, position DESC LIMIT 1"
+        )
+        recent = try transcript.messages(
+            where: """
+                (exchange, position) > (\(summary?.exchange ?? 0), \(summary?.position ?? 0))
+                AND exchange <= \(exchange)
+                """)
+        coveredPrompt =
+            summary?.exchange == exchange
+            ? try transcript.message(MessageKey(exchange: exchange, position: 0)) : nil
+    }
+
+    var messages: [ChatMessage] {
+        let introduction = summary.map {
+            [ChatMessage.user("Summary of the earlier conversation:\n\($0.text)")]
+        }
+        return (introduction ?? []) + (coveredPrompt?.modelMessages ?? []) + recent.flatMap(\.modelMessages)
+    }
+
+    var tokens: Int { estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + recent.contentBytes) }
+
+    /// Returns a request that summarizes the oldest messages, or `nil` if no summary is needed or possible.
+    ///
+    /// The request stays within `thresholdTokens` itself, so a very long context takes several summaries.
+    func summaryRequest(
+        thresholdTokens: Int, instructions: String
+    ) -> (request: ModelRequest, lastCovered: MessageKey)? {
+        guard tokens > thresholdTokens else { return nil }
+        // The last message, and further ones up to a quarter of the threshold, stay verbatim.
+        var older = recent.dropLast()
+        var keptBytes = Array(recent.suffix(1)).contentBytes
+        while older.count > 1, let last = older.last {
+            keptBytes += [last].contentBytes
+            guard estimatedTokens(bytes: keptBytes) <= thresholdTokens / 4 else { break }
+            older.removeLast()
+        }
+        // Summarizing only the current prompt would save nothing.
+        guard let first = older.first, let newest = recent.last,
+            older.count > 1 || first.key != MessageKey(exchange: newest.key.exchange, position: 0)
+        else { return nil }
+        var text = summary.map { "Summary of the earlier conversation:\n\($0.text)\n\n" } ?? ""
+        var lastCovered = first.key
+        for stored in older {
+            let excerpt = Self.excerpt(of: stored)
+            let size = estimatedTokens(bytes: text.utf8.count + excerpt.utf8.count)
+            guard stored.key == first.key || size <= thresholdTokens else { break }
+            text += excerpt
+            lastCovered = stored.key
+        }
+        return (ModelRequest(system: instructions, messages: [.user(text)]), lastCovered)
+    }
+
+    /// Renders a message as plain text, so that the request needs no tool definitions.
+    private static func excerpt(of stored: StoredMessage) -> String {
+        var lines = ["\(stored.message.role): \(stored.message.text.clipped(to: excerptBytesMax))"]
+        for (call, row) in stored.calls {
+            lines.append("tool call \(call.name): \(call.arguments.clipped(to: excerptBytesMax))")
+            lines.append("tool \(row.state): \((row.output ?? "").clipped(to: excerptBytesMax))")
+        }
+        return lines.joined(separator: "\n") + "\n\n"
+    }
+}

@@ -1,0 +1,135 @@
+import Apus
+import ApusModels
+
+/// The place of a message in a chat. Position 0 is the prompt, and each later position is one model response.
+struct MessageKey: Hashable, Codable, Sendable {
+    var exchange: Int
+    var position: Int
+}
+
+/// The place of a tool call in a chat. Providers' call IDs are not used, because they can repeat.
+struct CallKey: Hashable, Codable, Sendable {
+    var message: MessageKey
+    /// The index among the message's tool calls.
+    var place: Int
+
+    var id: String { "call-\(message.exchange)-\(message.position)-\(place)" }
+
+    var condition: SQL {
+        "exchange = \(message.exchange) AND position = \(message.position) AND place = \(place)"
+    }
+}
+
+extension CallKey {
+    init?(id: String) {
+        let numbers = id.split(separator: "-").compactMap { Int($0) }
+        guard numbers.count == 3 else { return nil }
+        self.init(message: MessageKey(exchange: numbers[0], position: numbers[1]), place: numbers[2])
+        guard self.id == id else { return nil }
+    }
+}
+
+struct ExchangeRow: Decodable, Sendable {
+    var number: Int
+    var id: String
+    var status: AnswerStatus
+    /// The position of the step that is in progress, or of the last step.
+    var position: Int
+    var error: String?
+    var finishReason: ModelResponse.FinishReason?
+
+    /// The step that is in progress, or the last step.
+    var step: MessageKey { MessageKey(exchange: number, position: position) }
+
+    static func query(where condition: SQL) -> SQL {
+        "SELECT number, id, status, position, error, finish_reason FROM agent_exchanges WHERE \(condition)"
+    }
+
+    static var unfinished: SQL { query(where: "status IN ('queued', 'running') ORDER BY number") }
+
+    func answer(text: String, usage: Usage) -> Answer {
+        Answer(id: id, status: status, text: text, error: error, finishReason: finishReason, usage: usage)
+    }
+}
+
+struct CallRow: Decodable, Sendable {
+    var exchange: Int
+    var position: Int
+    var place: Int
+    var state: ToolUse.State
+    var approved: Bool?
+    var output: String?
+
+    var key: CallKey { CallKey(message: MessageKey(exchange: exchange, position: position), place: place) }
+
+    static func query(where condition: SQL) -> SQL {
+        """
+        SELECT exchange, position, place, state, approved, output FROM agent_calls WHERE \(condition)
+        ORDER BY exchange, position, place
+        """
+    }
+}
+
+struct MessageRow: Decodable, Sendable {
+    var exchange: Int
+    var position: Int
+    var parts: [MessagePart]
+
+    static func query(where condition: SQL) -> SQL {
+        "SELECT exchange, position, parts FROM agent_messages WHERE \(condition) ORDER BY exchange, position"
+    }
+}
+
+/// A message together with the rows of its tool calls, so that a call is never read without its result.
+struct StoredMessage: Sendable {
+    let key: MessageKey
+    let message: ChatMessage
+    /// Each tool call of the message with its row.
+    let calls: [(call: ToolCall, row: CallRow)]
+
+    static func condition(for key: MessageKey) -> SQL {
+        "exchange = \(key.exchange) AND position = \(key.position)"
+    }
+
+    static func join(_ messages: [MessageRow], _ calls: [CallRow]) -> [StoredMessage] {
+        let rows = Dictionary(grouping: calls, by: \.key.message)
+        return messages.map { row in
+            let key = MessageKey(exchange: row.exchange, position: row.position)
+            let message = ChatMessage(role: row.position == 0 ? .user : .assistant, parts: row.parts)
+            return StoredMessage(
+                key: key, message: message, calls: Array(zip(message.toolCalls, rows[key] ?? [])))
+        }
+    }
+
+    /// The message and its tool results, as a model receives them.
+    var modelMessages: [ChatMessage] {
+        guard !calls.isEmpty else {
+            // Providers reject a message without content, such as an answer stopped during its reasoning.
+            return message.text.allSatisfy(\.isWhitespace) ? [] : [message]
+        }
+        let results = calls.map { call, row in
+            ToolResult(callID: call.id, content: row.output ?? "", isError: row.state != .succeeded)
+        }
+        return [message, .tool(results)]
+    }
+
+    /// The message as a user sees it.
+    var visibleParts: [Exchange.Part] {
+        var parts: [Exchange.Part] = []
+        var rows = calls.map(\.row).makeIterator()
+        for part in message.parts {
+            switch part {
+            case .text(let text): parts.merge(.text(text: text))
+            case .reasoning(let reasoning): parts.merge(.reasoning(text: reasoning.text))
+            case .toolCall(let call):
+                guard let row = rows.next() else { continue }
+                let use = ToolUse(
+                    id: row.key.id, name: call.name, arguments: call.arguments, state: row.state,
+                    isApproved: row.approved, output: row.output)
+                parts.append(.tool(use: use))
+            case .toolResult, .opaque: continue
+            }
+        }
+        return parts
+    }
+}

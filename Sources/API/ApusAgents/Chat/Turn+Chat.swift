@@ -1,0 +1,173 @@
+import Apus
+import ApusModels
+
+/// The commands of a chat. Each takes effect in its own turn, so its effect is durable when the caller gets a
+/// response. The run only receives a signal to cancel or continue its work.
+extension Turn where Definition: ChatAgent {
+    private static var promptBytesMax: Int { 256 << 10 }
+    private static var unfinishedMax: Int { 100 }
+
+    /// Adds a prompt to the chat, and returns its ID.
+    /// - Throws: The `ActorError` `invalid_prompt`, `prompt_id_reused`, `chat_busy` or `chat_full`.
+    @discardableResult
+    public mutating func submit(_ prompt: Prompt) throws -> String {
+        try Self.validate(prompt)
+        try AgentSchema.chat.create(in: db)
+        let transcript = Transcript(db: db)
+        if let id = prompt.id, let known = try transcript.exchange(id: id) {
+            let stored = try transcript.message(MessageKey(exchange: known.number, position: 0))
+            guard stored?.message.text == prompt.content else {
+                throw ActorError("prompt_id_reused", "another prompt has the ID \"\(id)\"; use a new ID")
+            }
+            return id
+        }
+        try makeRoom(prompt.whenBusy ?? .queue)
+        let id = try prompt.id ?? db.first(String.self, "SELECT lower(hex(randomblob(8)))") ?? ""
+        let number = try db.execute("INSERT INTO agent_exchanges (id, status) VALUES (\(id), 'queued')")
+        let exchange = Int(number.lastRowID)
+        try insert([.text(prompt.content)], at: MessageKey(exchange: exchange, position: 0))
+        open(MessageKey(exchange: exchange, position: 1).stream)
+        signal(.submitted)
+        broadcast(\.chat.prompted, id)
+        return id
+    }
+
+    /// Stops the running answer and all queued answers, or only the answer to one prompt.
+    ///
+    /// The text that was streamed so far is stored, and each unfinished tool call gets an error result.
+    /// - Returns: The IDs of the prompts whose answers were unfinished.
+    @discardableResult
+    public mutating func stopAnswers(id: String? = nil) throws -> [String] {
+        guard try AgentSchema.chat.exists(in: db) else { return [] }
+        let rows = try Transcript(db: db).unfinished().filter { id == nil || $0.id == id }
+        for row in rows {
+            let calls = try interrupt(row, as: .stopped)
+            guard row.status == .running else { continue }
+            signal(.stopped(exchange: row.number))
+            for call in calls { signal(.callStopped(id: call.id)) }
+        }
+        return rows.map(\.id)
+    }
+
+    /// Approves or denies a tool call. Repeating a decision has no effect.
+    /// - Throws: The `ActorError` `unknown_approval` or `approval_closed`.
+    public mutating func decide(_ approval: Approval) throws {
+        let (key, use) = try toolUse(approval.id)
+        guard use.isApproved != approval.approved else { return }
+        guard use.state == .awaitingApproval else {
+            throw ActorError(
+                "approval_closed", "the call \(use.id) does not await approval; its state is \(use.state)")
+        }
+        let reason = approval.reason.map { " Reason: \($0.clipped(to: 4 << 10))" } ?? ""
+        let output = approval.approved ? nil : "The user denied this call, so it was not run.\(reason)"
+        try db.execute(
+            """
+            UPDATE agent_calls SET state = \(approval.approved ? ToolUse.State.running : .denied),
+                approved = \(approval.approved), output = \(output)
+            WHERE \(key.condition)
+            """)
+        publish(.changed, in: key.message)
+        signal(.callDecided(id: key.id))
+    }
+
+    func toolUse(_ id: String) throws -> (key: CallKey, use: ToolUse) {
+        guard let key = CallKey(id: id), try AgentSchema.chat.exists(in: db),
+            let uses = try Transcript(db: db).message(key.message)?.visibleParts.toolUses,
+            let use = uses.first(where: { $0.id == id })
+        else { throw ActorError("unknown_approval", "the chat has no tool call \"\(id.prefix(100))\"") }
+        return (key, use)
+    }
+
+    private static func validate(_ prompt: Prompt) throws {
+        if prompt.content.allSatisfy(\.isWhitespace) {
+            throw ActorError("invalid_prompt", "the prompt is empty")
+        }
+        if prompt.content.utf8.count > promptBytesMax {
+            throw ActorError("invalid_prompt", "the prompt exceeds the limit of \(promptBytesMax) bytes")
+        }
+        if let id = prompt.id, !(1...128).contains(id.utf8.count) || UIMessage.promptID(ofAnswer: id) != nil {
+            throw ActorError(
+                "invalid_prompt", "a prompt's ID must have 1 to 128 bytes and not end in -answer")
+        }
+    }
+
+    private mutating func makeRoom(_ policy: Prompt.BusyPolicy) throws {
+        let unfinished = try Transcript(db: db).unfinished().count
+        switch policy {
+        case .interrupt: try stopAnswers()
+        case .reject where unfinished > 0:
+            throw ActorError("chat_busy", "an answer is in progress; wait for it or stop it")
+        case .queue where unfinished >= Self.unfinishedMax:
+            throw ActorError("chat_full", "\(unfinished) prompts are unanswered; wait for them or stop them")
+        case .reject, .queue: break
+        }
+    }
+
+    // MARK: Shared with the run
+
+    mutating func signal(_ signal: ChatSignal) { send(signal, to: \.chat.signals) }
+
+    /// Appends to the stream of a step that is in progress.
+    mutating func publish(_ event: LiveEvent, in step: MessageKey) {
+        // A restore or a restart of the run ends all streams.
+        open(step.stream)
+        append(event, to: step.stream)
+    }
+
+    func insert(_ parts: [MessagePart], at key: MessageKey) throws {
+        try db.execute("INSERT INTO agent_messages VALUES (\(key.exchange), \(key.position), \(parts))")
+    }
+
+    /// Ends an answer early, keeps its streamed text, and gives each unfinished call an error result.
+    /// - Returns: The calls that were unfinished.
+    @discardableResult
+    mutating func interrupt(
+        _ row: ExchangeRow, as status: AnswerStatus, error: String? = nil
+    ) throws -> [CallKey] {
+        let stored = try Transcript(db: db).message(row.step)
+        if stored == nil {
+            let parts = try read(row.step.stream).shownParts
+            if !parts.isEmpty { try insert(parts, at: row.step) }
+        }
+        let calls = (stored?.calls ?? []).map(\.row).filter { !$0.state.isFinished }
+        for call in calls {
+            let output =
+                call.state == .running
+                ? ToolOutput.stopped.content : "The answer was stopped before this call was approved."
+            try db.execute(
+                "UPDATE agent_calls SET state = 'failed', output = \(output) WHERE \(call.key.condition)")
+        }
+        try end(row, as: status, error: error)
+        return calls.map(\.key)
+    }
+
+    /// Sets the final status of an answer. Ending the stream prevents any later output.
+    mutating func end(
+        _ row: ExchangeRow, as status: AnswerStatus, error: String? = nil,
+        reason: ModelResponse.FinishReason? = nil
+    ) throws {
+        try db.execute(
+            """
+            UPDATE agent_exchanges SET status = \(status), error = \(error), finish_reason = \(reason)
+            WHERE number = \(row.number)
+            """)
+        finish(row.step.stream)
+    }
+}
+
+extension ActionContext where Definition: ChatAgent {
+    /// Applies a caller's decisions in one turn, if `mayDecide` allows all of them.
+    func decide(_ approvals: [Approval]) async throws {
+        let (definition, caller) = (definition, caller)
+        try await turn { turn in
+            for approval in approvals {
+                let use = try turn.toolUse(approval.id).use
+                guard use.isApproved == approval.approved || definition.mayDecide(on: use, caller: caller)
+                else {
+                    throw ActorError("forbidden", "you may not approve or deny \(use.name)", group: "access")
+                }
+                try turn.decide(approval)
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+import Apus
+import ApusModels
+
+/// The settings of a chat.
+public struct ChatOptions: Sendable {
+    /// The budget of each answer.
+    public var budget: Budget
+    /// The budget of all model calls of the actor.
+    public var totalBudget: Budget
+    /// The policy for long conversations, or `nil` to always send the whole conversation.
+    public var compaction: Compaction?
+    public var model: ModelOptions
+
+    public init(
+        budget: Budget = .default, totalBudget: Budget = .unlimited, compaction: Compaction? = Compaction(),
+        model: ModelOptions = ModelOptions()
+    ) {
+        self.budget = budget
+        self.totalBudget = totalBudget
+        self.compaction = compaction
+        self.model = model
+    }
+}
+
+extension Workflow where Definition: ChatAgent {
+    /// Answers the actor's prompts one after another, indefinitely.
+    ///
+    /// A failure ends only the current answer. The transcript is stored in the actor's database.
+    /// - Parameters:
+    ///   - model: The model that answers.
+    ///   - system: The system prompt.
+    ///   - tools: The tools that the model can call.
+    ///   - options: Budgets, compaction and retries.
+    ///   - context: Reads text from the database that is appended to the system prompt of each model call.
+    ///   - onAnswer: A turn that runs once after each answer that began, whatever its status. If it throws,
+    ///     the run fails.
+    public mutating func chat(
+        model: any ChatModel, system: String? = nil, tools: [Tool<Definition>] = [],
+        options: ChatOptions = ChatOptions(), context: (@Sendable (Database) throws -> String)? = nil,
+        onAnswer: (@Sendable (inout Turn<Definition>, Answer) throws -> Void)? = nil
+    ) async throws -> Never {
+        let chat = ChatLoop(
+            planner: StepPlanner(system: system, context: context, options: options), model: model,
+            tools: tools, onAnswer: onAnswer)
+        try await turn("chat-start") { turn in
+            try AgentSchema.chat.create(in: turn.db)
+            // After a restart of the run, the unfinished answers continue from the transcript.
+            for _ in try Transcript(db: turn.db).unfinished() { turn.signal(.submitted) }
+        }
+        try await loop("chat") { loop in try await chat.handleMessage(&loop) }
+    }
+}
+
+/// Takes messages from a chat's queues and starts answers.
+///
+/// Each submitted prompt has a signal in the queue. Any signal starts the oldest waiting answer, so signals
+/// that an earlier answer no longer needed are consumed too.
+private struct ChatLoop<Definition: ChatAgent>: Sendable {
+    let planner: StepPlanner
+    let model: any ChatModel
+    let tools: [Tool<Definition>]
+    let onAnswer: (@Sendable (inout Turn<Definition>, Answer) throws -> Void)?
+
+    func handleMessage(_ workflow: inout Workflow<Definition>) async throws {
+        switch try await workflow.next("wait", from: \.chat.prompts, \.chat.signals) {
+        case .first(let message): try await message.complete(try await answer(message.body, &workflow))
+        case .second: try await answerOldest(&workflow)
+        }
+    }
+
+    /// Answers a prompt from the `prompts` queue, and any prompts that are queued before it.
+    private func answer(_ prompt: Prompt, _ workflow: inout Workflow<Definition>) async throws -> Answer {
+        let id: String
+        do { id = try await workflow.turn("submit") { try $0.submit(prompt) } } catch let failure
+            as StepFailure
+        {
+            let error = failure.error(as: ActorError.self)?.message ?? failure.message
+            return Answer(id: prompt.id ?? "", status: .failed, text: "", error: error, usage: Usage())
+        }
+        return try await workflow.loop("until-answered") { loop in
+            try await answerOldest(&loop)
+            let answer: Answer? = try await loop.turn("read") { turn in
+                let transcript = Transcript(db: turn.db)
+                return try transcript.exchange(id: id).map(transcript.answer)
+            }
+            guard let answer else {
+                return .done(Answer(id: id, status: .failed, text: "", error: "deleted", usage: Usage()))
+            }
+            return answer.status.isFinished ? .done(answer) : .again
+        }
+    }
+
+    private func answerOldest(_ workflow: inout Workflow<Definition>) async throws {
+        let options = planner.options
+        let number: Int? = try await workflow.turn("begin") { turn in
+            guard let number = try Transcript(db: turn.db).unfinished().first?.number else { return nil }
+            try turn.db.execute("UPDATE agent_exchanges SET status = 'running' WHERE number = \(number)")
+            let (ledger, root) = (UsageLedger(db: turn.db), UsageLedger.rootScope)
+            try ledger.open(root, parent: nil, budget: options.totalBudget)
+            try ledger.open(UsageLedger.scope(ofExchange: number), parent: root, budget: options.budget)
+            return number
+        }
+        guard let number else { return }
+        try await AnswerRun(exchange: number, planner: planner, model: model).run(with: tools, in: &workflow)
+        guard let onAnswer else { return }
+        try await workflow.turn("on-answer") { turn in
+            let transcript = Transcript(db: turn.db)
+            if let row = try transcript.exchange(number) { try onAnswer(&turn, transcript.answer(of: row)) }
+        }
+    }
+}

@@ -1,0 +1,163 @@
+import Apus
+import ApusModels
+
+extension Tool {
+    /// The result of a tool that returns nothing.
+    private static var done: String { "Done." }
+
+    // MARK: Steps
+
+    /// A tool that performs a side effect. Pass `StepAttempt.current?.idempotencyKey` to the service.
+    /// - Parameters:
+    ///   - name: Up to 64 ASCII letters, digits, underscores and hyphens.
+    ///   - description: Tells the model when to use the tool.
+    ///   - needsApproval: Which calls wait for approval.
+    ///   - retry: Applies to errors that advise a retry, such as HTTP status 503. Other errors reach the model
+    ///     immediately. With `.never`, a call that a crash interrupted is not repeated.
+    ///   - timeout: The time limit of one attempt.
+    ///   - effect: The side effect.
+    public static func step<Input: Codable & Sendable, Output: Encodable & SendableMetatype>(
+        _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
+        retry: RetryPolicy = .upTo(3), timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable (Input) async throws -> Output
+    ) -> Tool {
+        typed(name, description, needsApproval) { workflow, input, site in
+            try await workflow.toolStep(site, retry, timeout) { ToolOutput(try await effect(input)) }
+        }
+    }
+
+    /// A tool that performs a side effect and has no result.
+    public static func step<Input: Codable & Sendable>(
+        _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
+        retry: RetryPolicy = .upTo(3), timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable (Input) async throws -> Void
+    ) -> Tool {
+        step(name, description, needsApproval: needsApproval, retry: retry, timeout: timeout) {
+            (input: Input) -> String in
+            try await effect(input)
+            return done
+        }
+    }
+
+    /// A tool that performs a side effect, and whose schema is known only at run time.
+    ///
+    /// The arguments of the call are a JSON object, but they are not checked against the schema.
+    public static func step(
+        _ definition: ToolDefinition, needsApproval: ApprovalRule<ToolCall> = false,
+        retry: RetryPolicy = .upTo(3), timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable (ToolCall) async throws -> String
+    ) -> Tool {
+        let function = ToolFunction<Definition>(definition, approval: needsApproval) { call in
+            guard !call.isTruncated, RawJSON(parsing: call.arguments)?.isObject == true else {
+                throw SchemaMismatch("the arguments are not a complete JSON object")
+            }
+            return call
+        } execute: { workflow, call, site in
+            try await workflow.toolStep(site, retry, timeout) { ToolOutput(try await effect(call)) }
+        }
+        return Tool(content: .function(function))
+    }
+
+    // MARK: Turns
+
+    /// A tool that runs exactly once. Its state changes, SQL, messages and result commit in one record.
+    ///
+    /// If the closure throws, nothing is changed.
+    public static func turn<Input: Codable & Sendable, Output: Encodable & SendableMetatype>(
+        _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
+        _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Output
+    ) -> Tool {
+        typed(name, description, needsApproval) { workflow, input, site in
+            try await workflow.turn("tool") { turn -> ToolOutput in
+                let output = ToolOutput(try body(&turn, input))
+                try site.storeOrThrow(output, in: &turn)
+                return output
+            }
+        }
+    }
+
+    /// A tool that runs exactly once in a turn and has no result.
+    public static func turn<Input: Codable & Sendable>(
+        _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
+        _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Void
+    ) -> Tool {
+        turn(name, description, needsApproval: needsApproval) { (turn, input: Input) -> String in
+            try body(&turn, input)
+            return done
+        }
+    }
+
+    // MARK: Workflows
+
+    /// A tool that is a workflow, which can sleep for days, call other actors and run sub-agents.
+    ///
+    /// If the closure throws or the answer is stopped, the `rollback:` closures of its steps run.
+    public static func workflow<Input: Codable & Sendable, Output: Encodable & SendableMetatype>(
+        _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
+        _ body: @escaping @Sendable (inout Workflow<Definition>, Input) async throws -> Output
+    ) -> Tool {
+        typed(name, description, needsApproval, isWorkflow: true) { workflow, input, site in
+            // A join records any error of its branch, so every failure leads to compensation.
+            let branch = Branch<Definition, ToolOutput>(name) { scope in
+                try await UsageLedger.$toolScope.withValue(site.usageScope) {
+                    do { return ToolOutput(try await body(&scope, input)) } catch let failure as StepFailure {
+                        throw ToolError(failure.message)
+                    }
+                }
+            }
+            return try await workflow.join("tool", branch)
+        }
+    }
+
+    /// A tool that is a workflow and has no result.
+    public static func workflow<Input: Codable & Sendable>(
+        _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
+        _ body: @escaping @Sendable (inout Workflow<Definition>, Input) async throws -> Void
+    ) -> Tool {
+        workflow(name, description, needsApproval: needsApproval) { (scope, input: Input) -> String in
+            try await body(&scope, input)
+            return done
+        }
+    }
+
+    /// A tool that gives a task to a sub-agent with its own conversation, and returns that agent's answer.
+    ///
+    /// The sub-agent's model calls count against its own budget and against the budgets of its callers.
+    public static func agent(
+        _ name: String, _ description: String, model: any ChatModel, system: String? = nil,
+        tools: [Tool] = [], budget: Budget = .default, options: ModelOptions = ModelOptions()
+    ) -> Tool {
+        workflow(name, description) { (scope, input: SubAgentInput) -> String in
+            try await scope.generate(
+                "agent", model: model, system: system, messages: [.user(input.task)], tools: tools,
+                budget: budget, options: options
+            ).output
+        }
+    }
+
+    private static func typed<Input: Codable & Sendable>(
+        _ name: String, _ description: String, _ approval: ApprovalRule<Input>, isWorkflow: Bool = false,
+        execute:
+            @escaping @Sendable (inout Workflow<Definition>, Input, ToolSite<Definition>) async throws ->
+            ToolOutput
+    ) -> Tool {
+        let schema = TypedSchema(Input.self)
+        let function = ToolFunction(
+            ToolDefinition(name: name, description: description, inputSchema: schema.json),
+            isWorkflow: isWorkflow, approval: approval, decode: { try schema.decode($0) }, execute: execute)
+        return Tool(content: .function(function))
+    }
+}
+
+private struct SubAgentInput: Codable, Sendable { var task: String }
+
+extension Workflow {
+    fileprivate mutating func toolStep(
+        _ site: ToolSite<Definition>, _ retry: RetryPolicy, _ timeout: Duration?,
+        _ effect: @escaping @Sendable () async throws -> ToolOutput
+    ) async throws -> ToolOutput {
+        try await step(
+            "tool", retry: retry, retryIf: { $0 is any RetryAdvising }, timeout: timeout, effect,
+            commit: { turn, output in _ = try site.store(&turn, output) })
+    }
+}

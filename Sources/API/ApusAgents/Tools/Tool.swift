@@ -1,0 +1,66 @@
+import Apus
+import ApusModels
+
+/// A function that a model can call.
+///
+/// The schema of the arguments is derived from the closure's `Codable` input type. A `String` result reaches
+/// the model as it is, and any other result as JSON. If the closure throws, the model receives the error's
+/// description as an error result.
+///
+/// | Kind | Use it for | Executes |
+/// |---|---|---|
+/// | `step` | A side effect, such as an HTTP request | At least once |
+/// | `turn` | The actor's state, SQL and messages | Exactly once, in one record with the result |
+/// | `workflow` | Several operations, long waits and compensation | As a workflow |
+/// | `agent` | A task for a sub-agent | As a workflow |
+public struct Tool<Definition: DurableActor>: Sendable {
+    enum Content: Sendable {
+        case function(ToolFunction<Definition>)
+        /// Lists tools in a step with the given name.
+        case set(name: String, @Sendable (String, inout Workflow<Definition>) async throws -> [Tool])
+    }
+
+    let content: Content
+
+    /// A group of tools that is listed in a step at the start of each answer, such as an MCP server's tools.
+    /// - Parameters:
+    ///   - name: Identifies the listing in the history.
+    ///   - list: Fetches the listing. If it still fails after three retries, the answer fails.
+    ///   - tools: Creates the tools from the recorded listing.
+    public static func set<Listing: Codable & Sendable>(
+        _ name: String, list: @escaping @Sendable () async throws -> Listing,
+        tools: @escaping @Sendable (Listing) -> [Tool]
+    ) -> Tool {
+        Tool(
+            content: .set(name: name) { step, workflow in
+                tools(try await workflow.step(step, retry: .upTo(3), list))
+            })
+    }
+}
+
+/// Decides which calls of a tool wait for a person's approval. Write `true`, `false` or ``when(_:)``.
+public struct ApprovalRule<Input>: Sendable, ExpressibleByBooleanLiteral {
+    /// The condition, or `nil` if no call needs approval.
+    let condition: (@Sendable (Input) -> Bool)?
+
+    private init(condition: (@Sendable (Input) -> Bool)?) { self.condition = condition }
+
+    public init(booleanLiteral value: Bool) { self = value ? .when { _ in true } : Self(condition: nil) }
+
+    /// Requires approval for the calls whose input meets a condition.
+    public static func when(_ condition: @escaping @Sendable (Input) -> Bool) -> Self {
+        Self(condition: condition)
+    }
+}
+
+/// An error whose message the model receives as a tool's error result.
+public struct ToolError: Error, Sendable, CustomStringConvertible {
+    public var description: String
+
+    public init(_ message: String) { description = message }
+}
+
+/// The error for a list of tools that cannot be offered to a model.
+public struct InvalidTools: Error, Sendable, CustomStringConvertible {
+    public var description: String
+}

@@ -1,0 +1,83 @@
+import Apus
+import ApusModels
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// One tool without its input and output types.
+struct ToolFunction<Definition: DurableActor>: Sendable {
+    typealias Execution =
+        @Sendable (inout Workflow<Definition>, ToolSite<Definition>) async throws -> ToolOutput
+
+    let definition: ToolDefinition
+    /// Whether the execution has operations that must be compensated if the call fails or is stopped.
+    let isWorkflow: Bool
+    /// The approval condition, or `nil` if no call needs approval.
+    let needsApproval: (@Sendable (ToolCall) -> Bool)?
+    /// Decodes the arguments. A step or turn execution stores its own result; a workflow execution does not.
+    let bind: @Sendable (ToolCall) throws -> Execution
+
+    init<Input: Sendable>(
+        _ definition: ToolDefinition, isWorkflow: Bool = false, approval: ApprovalRule<Input>,
+        decode: @escaping @Sendable (ToolCall) throws -> Input,
+        execute:
+            @escaping @Sendable (inout Workflow<Definition>, Input, ToolSite<Definition>) async throws ->
+            ToolOutput
+    ) {
+        self.definition = definition
+        self.isWorkflow = isWorkflow
+        needsApproval = approval.condition.map { condition in
+            { @Sendable call in (try? decode(call)).map(condition) ?? false }
+        }
+        bind = { call in
+            let input = try decode(call)
+            return { workflow, site in try await execute(&workflow, input, site) }
+        }
+    }
+}
+
+/// The connection between a tool call and the loop that made it.
+struct ToolSite<Definition: DurableActor>: Sendable {
+    /// The usage scope of a `generate` loop. A chat's scope is found in the database.
+    var usageScope: String?
+    /// Stores the result in the turn that produced it. Returns `false` if the call already has a result.
+    var store: @Sendable (inout Turn<Definition>, ToolOutput) throws -> Bool = { _, _ in true }
+
+    /// Stores the result, or rolls the turn back if the call was stopped.
+    func storeOrThrow(_ output: ToolOutput, in turn: inout Turn<Definition>) throws {
+        guard try store(&turn, output) else { throw ToolError(ToolOutput.stopped.content) }
+    }
+}
+
+/// The result of a tool call.
+struct ToolOutput: Codable, Sendable {
+    /// Longer results are truncated, because they would fill the model's context.
+    static let bytesMax = 256 << 10
+    static let stopped = ToolOutput(
+        error: "The answer was stopped before this call finished. The call may have had an effect.")
+
+    let content: String
+    let isError: Bool
+
+    init(error message: String) { (content, isError) = (message.clipped(to: 8 << 10), true) }
+
+    /// Converts a tool's return value. A value that cannot be encoded becomes an error result.
+    init(_ value: some Encodable) {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        encoder.dateEncodingStrategy = .iso8601
+        do {
+            let text = try value as? String ?? String(decoding: encoder.encode(value), as: UTF8.self)
+            (content, isError) = (text.clipped(to: Self.bytesMax), false)
+        } catch {
+            (content, isError) = ("The tool ran, but its result cannot be encoded as JSON: \(error)", true)
+        }
+    }
+
+    func result(of call: ToolCall) -> ToolResult {
+        ToolResult(callID: call.id, content: content, isError: isError)
+    }
+}

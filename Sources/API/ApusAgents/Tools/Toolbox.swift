@@ -1,0 +1,111 @@
+import Apus
+import ApusModels
+
+/// The tools of one answer. Running a call through the toolbox always yields exactly one result.
+struct Toolbox<Definition: DurableActor>: Sendable {
+    private(set) var definitions: [ToolDefinition] = []
+    private var functions: [String: ToolFunction<Definition>] = [:]
+
+    /// Lists the tool sets in steps whose names begin with `name`.
+    /// - Throws: ``InvalidTools``, or the `StepFailure` of a listing.
+    init(_ tools: [Tool<Definition>], name: String, in workflow: inout Workflow<Definition>) async throws {
+        var remaining = Array(tools.reversed())
+        var setNames: Set<String> = []
+        while let tool = remaining.popLast() {
+            switch tool.content {
+            case .function(let function): try add(function)
+            case .set(let setName, let list):
+                guard setNames.insert(setName).inserted else {
+                    throw InvalidTools(description: "two tool sets are named \"\(setName)\"; rename one")
+                }
+                remaining += try await list("\(name)-\(setName)", &workflow).reversed()
+            }
+        }
+    }
+
+    private mutating func add(_ function: ToolFunction<Definition>) throws(InvalidTools) {
+        let name = function.definition.name
+        let isValid = name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_" || $0 == "-") }
+        guard isValid, 1...64 ~= name.count else {
+            throw InvalidTools(
+                description:
+                    "the tool name \"\(name)\" is invalid; use 1 to 64 ASCII letters, digits, _ and -")
+        }
+        guard functions.updateValue(function, forKey: name) == nil else {
+            throw InvalidTools(description: "two tools are named \"\(name)\"; rename one")
+        }
+        definitions.append(function.definition)
+    }
+
+    /// Throws if a tool can need approval, for loops in which nobody could give it.
+    func rejectApprovals() throws(InvalidTools) {
+        for definition in definitions where functions[definition.name]?.needsApproval != nil {
+            throw InvalidTools(
+                description: "the tool \"\(definition.name)\" needs approval, which only `chat` supports")
+        }
+    }
+
+    func needsApproval(_ call: ToolCall) -> Bool { functions[call.name]?.needsApproval?(call) ?? false }
+
+    func isWorkflow(_ call: ToolCall) -> Bool { functions[call.name]?.isWorkflow ?? false }
+
+    /// Wraps the work of a call, and returns `nil` if the call was stopped or denied.
+    typealias Supervisor =
+        @Sendable (
+            inout Workflow<Definition>,
+            @escaping @Sendable (inout Workflow<Definition>) async throws -> ToolOutput
+        ) async throws -> ToolOutput?
+
+    /// Runs a call and stores its result. A failure becomes an error result, after any compensation.
+    @discardableResult
+    func run(
+        _ call: ToolCall, _ site: ToolSite<Definition>, in workflow: inout Workflow<Definition>,
+        supervisor: Supervisor = { try await $1(&$0) }
+    ) async throws -> ToolOutput {
+        let execution: ToolFunction<Definition>.Execution
+        do { execution = try bind(call) } catch {
+            return try await fail("\(error)", site, in: &workflow)
+        }
+        let work: @Sendable (inout Workflow<Definition>) async throws -> ToolOutput = {
+            try await execution(&$0, site)
+        }
+        guard isWorkflow(call) else {
+            do {
+                if let output = try await supervisor(&workflow, work) { return output }
+                return try await fail(ToolOutput.stopped.content, site, in: &workflow)
+            } catch let failure as StepFailure { return try await fail(failure.message, site, in: &workflow) }
+        }
+        // The result is stored inside the scope, so the steps are compensated exactly if it is not stored.
+        let result = try await workflow.attempt("call", rollback: true) { scope in
+            let output = try await supervisor(&scope, work)
+            return try await scope.turn("result") { turn -> ToolOutput in
+                guard let output else { throw ToolError(ToolOutput.stopped.content) }
+                try site.storeOrThrow(output, in: &turn)
+                return output
+            }
+        }
+        switch result {
+        case .success(let output): return output
+        case .failure(.step(let failure)):
+            return try await fail(failure.message, site, in: &workflow)
+        case .failure(.branches(let failure)):
+            return try await fail(failure.branches.first?.message ?? "\(failure)", site, in: &workflow)
+        }
+    }
+
+    private func bind(_ call: ToolCall) throws(ToolError) -> ToolFunction<Definition>.Execution {
+        guard let function = functions[call.name] else {
+            let names = definitions.map(\.name).joined(separator: ", ")
+            throw ToolError("There is no tool named \"\(call.name)\". The available tools are: \(names).")
+        }
+        do { return try function.bind(call) } catch { throw ToolError("Invalid arguments: \(error).") }
+    }
+
+    private func fail(
+        _ message: String, _ site: ToolSite<Definition>, in workflow: inout Workflow<Definition>
+    ) async throws -> ToolOutput {
+        let output = ToolOutput(error: message)
+        try await workflow.turn("error") { turn in _ = try site.store(&turn, output) }
+        return output
+    }
+}

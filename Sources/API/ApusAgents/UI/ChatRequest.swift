@@ -1,0 +1,63 @@
+import Apus
+
+/// The body that the AI SDK's `useChat` posts. Only its last message is used, because the actor has the rest.
+struct ChatRequest: Codable, Sendable {
+    struct Message: Codable, Sendable {
+        var id: String
+        var role: String
+        var parts: [Part]
+    }
+
+    struct Part: Codable, Sendable {
+        struct Decision: Codable, Sendable {
+            var id: String
+            var approved: Bool?
+            var reason: String?
+        }
+
+        var type: String
+        var text: String?
+        var state: String?
+        var approval: Decision?
+    }
+
+    enum Command {
+        case submit(Prompt)
+        /// One or more decisions.
+        case decide([Approval])
+    }
+
+    var messages: [Message]?
+    /// The last message alone, which a client can send instead of `messages`.
+    var message: Message?
+    var trigger: String?
+    var whenBusy: Prompt.BusyPolicy?
+
+    func command() throws(ActorError) -> Command {
+        guard trigger != "regenerate-message" else {
+            throw Self.unsupported("regenerating an answer is not supported; send a new message")
+        }
+        guard let last = message ?? messages?.last else {
+            throw Self.unsupported("the request has no message")
+        }
+        if last.role == "user" {
+            if let other = last.parts.first(where: { $0.type != "text" }) {
+                throw Self.unsupported("a prompt can contain only text, not \"\(other.type.prefix(50))\"")
+            }
+            let content = last.parts.compactMap(\.text).joined(separator: "\n")
+            return .submit(Prompt(content, id: last.id, whenBusy: whenBusy))
+        }
+        let approvals = last.parts.compactMap { part -> Approval? in
+            guard part.state == "approval-responded", let decision = part.approval else { return nil }
+            return decision.approved.map { Approval(id: decision.id, approved: $0, reason: decision.reason) }
+        }
+        guard !approvals.isEmpty else {
+            throw Self.unsupported("the last message is neither a user message nor a response to an approval")
+        }
+        return .decide(approvals)
+    }
+
+    private static func unsupported(_ message: String) -> ActorError {
+        ActorError("unsupported_request", message)
+    }
+}

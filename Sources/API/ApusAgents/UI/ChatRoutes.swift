@@ -1,0 +1,102 @@
+import Apus
+import ApusModels
+import HTTPTypes
+
+extension ActionContext where Definition: ChatAgent {
+    /// Serves the routes of the AI SDK's `useChat` below `/chat`, and returns `nil` for any other request.
+    ///
+    /// ``ChatAgent`` calls this method by default. Call it yourself if you implement `onRequest`.
+    public func chatResponse(to request: ActorHTTPRequest) async throws -> ActorHTTPResponse? {
+        let routes = ChatRoutes(reader: AnswerReader(context: self), request: request)
+        let path = request.path
+        guard path.first == "chat" else { return nil }
+        switch (request.method, Array(path.dropFirst())) {
+        case (.post, []): return try await routes.post()
+        case (.post, ["stop"]): return try await routes.stop()
+        case (.post, ["approvals"]):
+            try await decide([try request.decode(Approval.self)])
+            return try .json([String: String]())
+        case (.get, ["messages"]): return try await routes.messages()
+        case (.get, let rest) where rest.count <= 2 && rest.last == "stream": return try await routes.resume()
+        default: return nil
+        }
+    }
+}
+
+private struct ChatRoutes<Definition: ChatAgent>: Sendable {
+    let reader: AnswerReader<Definition>
+    let request: ActorHTTPRequest
+
+    /// Whether the stream stays open while the answer waits for approval. `useChat` needs it to end there.
+    private var holds: Bool { request.query("hold") == "true" }
+
+    func post() async throws -> ActorHTTPResponse {
+        switch try request.decode(ChatRequest.self).command() {
+        case .submit(let prompt):
+            let id: String = try await reader.context.turn { try $0.submit(prompt) }
+            return stream(try await reader.exchange(id: id))
+        case .decide(let approvals):
+            try await reader.context.decide(approvals)
+            guard let step = approvals.last.flatMap({ CallKey(id: $0.id) })?.message,
+                let row = try await reader.exchanges(ExchangeRow.query(where: "number = \(step.exchange)"))
+                    .first
+            else { return ActorHTTPResponse(status: .noContent) }
+            let known = try await reader.parts(of: step)?.toolUses.map(\.id) ?? []
+            return stream(row, continuing: step, announced: Set(known))
+        }
+    }
+
+    func resume() async throws -> ActorHTTPResponse {
+        if let id = request.query("message") {
+            return stream(try await reader.exchange(messageID: id))
+        }
+        guard let row = try await reader.exchanges(ExchangeRow.unfinished).first else {
+            return ActorHTTPResponse(status: .noContent)
+        }
+        if !holds, try await reader.parts(of: row.step)?.isPaused == true {
+            return ActorHTTPResponse(status: .noContent)
+        }
+        return stream(row)
+    }
+
+    func stop() async throws -> ActorHTTPResponse {
+        let id = request.body.isEmpty ? nil : try request.decode(ChatActions<Definition>.Stop.self).id
+        let stopped: [String] = try await reader.context.turn { try $0.stopAnswers(messageID: id) }
+        return try .json(["stopped": stopped])
+    }
+
+    func messages() async throws -> ActorHTTPResponse {
+        let page = TranscriptPage(before: try integer("before"), limit: try integer("limit"))
+        let body = try await reader.uiMessages(page)
+        return ActorHTTPResponse(
+            headers: [.contentType: "application/json", .cacheControl: "no-store"], body: body.bytes)
+    }
+
+    private func integer(_ name: String) throws -> Int? {
+        guard let text = request.query(name) else { return nil }
+        guard let value = Int(text) else {
+            throw ActorError.validation("\(name) must be an integer", field: name)
+        }
+        return value
+    }
+
+    private func stream(
+        _ row: ExchangeRow, continuing: MessageKey? = nil, announced: Set<String> = []
+    ) -> ActorHTTPResponse {
+        var headers = HTTPFields()
+        if let version = HTTPField.Name("x-vercel-ai-ui-message-stream") { headers[version] = "v1" }
+        return .eventStream(headers: headers) { writer in
+            var encoder = UIMessageEncoder(announced: announced)
+            try await reader.follow(row, continuing: continuing, endsAtPause: !holds) { events in
+                var bytes: [UInt8] = []
+                for chunk in events.flatMap({ encoder.chunks(for: $0) }) {
+                    bytes += "data: ".utf8
+                    bytes += chunk.bytes
+                    bytes += "\n\n".utf8
+                }
+                if !bytes.isEmpty { try await writer.write(bytes) }
+            }
+            try await writer.event("[DONE]")
+        }
+    }
+}

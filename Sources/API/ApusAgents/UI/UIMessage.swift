@@ -1,0 +1,119 @@
+import Apus
+import ApusModels
+
+/// Renders stored exchanges as the AI SDK's UI messages.
+enum UIMessage {
+    private static let answerSuffix = "-answer"
+
+    static func answerID(for promptID: String) -> String { promptID + answerSuffix }
+
+    /// Returns the ID of the prompt that an assistant message answers, or `nil` for another ID.
+    static func promptID(ofAnswer id: String) -> String? {
+        id.hasSuffix(answerSuffix) ? String(id.dropLast(answerSuffix.count)) : nil
+    }
+
+    static func prompt(of exchange: Exchange) -> RawJSON {
+        [
+            "id": .string(exchange.answer.id), "role": "user",
+            "parts": .array([["type": "text", "text": .string(exchange.prompt)]]),
+        ]
+    }
+
+    static func answer(of exchange: Exchange) -> RawJSON {
+        let stepStart: RawJSON = ["type": "step-start"]
+        let parts = exchange.steps.filter { !$0.isEmpty }.flatMap { [stepStart] + $0.map(part) }
+        return [
+            "id": .string(answerID(for: exchange.answer.id)), "role": "assistant", "parts": .array(parts),
+            "metadata": exchange.answer.uiMetadata,
+        ]
+    }
+
+    private static func part(_ part: Exchange.Part) -> RawJSON {
+        switch part {
+        case .text(let text): ["type": "text", "text": .string(text), "state": "done"]
+        case .reasoning(let text): ["type": "reasoning", "text": .string(text), "state": "done"]
+        case .tool(let use): self.part(use)
+        }
+    }
+
+    private static func part(_ use: ToolUse) -> RawJSON {
+        let state: RawJSON =
+            switch use.state {
+            case .awaitingApproval: "approval-requested"
+            case .running: "input-available"
+            case .succeeded: "output-available"
+            case .failed: "output-error"
+            case .denied: "output-denied"
+            }
+        let approval: RawJSON = ["id": .string(use.id), "approved": use.isApproved.map(RawJSON.boolean)]
+        let showsApproval = use.state == .awaitingApproval || use.isApproved != nil && use.state.isFinished
+        return .object([
+            ("type", .string("tool-\(use.name)")), ("toolCallId", .string(use.id)), ("state", state),
+            ("input", use.uiInput), ("output", use.state == .succeeded ? use.uiOutput : nil),
+            ("errorText", use.state == .failed ? use.output.map(RawJSON.string) : nil),
+            ("approval", showsApproval ? approval : nil),
+        ])
+    }
+}
+
+extension AnswerReader {
+    /// Returns the exchange that contains a user message or an assistant message.
+    func exchange(messageID id: String) async throws -> ExchangeRow {
+        try await exchange(id: UIMessage.promptID(ofAnswer: id) ?? id)
+    }
+
+    /// Returns a page of UI messages, and the IDs of the assistant messages that are unfinished.
+    func uiMessages(_ page: TranscriptPage) async throws -> RawJSON {
+        var (exchanges, bytes) = ([Exchange](), 0)
+        for row in try await self.exchanges(page.query) where bytes < TranscriptPage.bytesMax {
+            let stored = try await self.messages(where: "exchange = \(row.number)")
+            exchanges.append(Exchange(row, stored, usage: try await usage(of: row)))
+            bytes += stored.contentBytes
+        }
+        var (messages, pending) = ([RawJSON](), [RawJSON]())
+        for exchange in exchanges.reversed() {
+            messages.append(UIMessage.prompt(of: exchange))
+            let isFinished = exchange.answer.status.isFinished
+            if !isFinished { pending.append(.string(UIMessage.answerID(for: exchange.answer.id))) }
+            // A client that resumes would append the replayed answer to a partial message.
+            if isFinished || exchange.steps.last?.isPaused == true {
+                messages.append(UIMessage.answer(of: exchange))
+            }
+        }
+        let before = exchanges.last.flatMap { $0.number > 1 ? RawJSON.integer($0.number) : nil }
+        return ["messages": .array(messages), "pending": .array(pending), "before": before]
+    }
+}
+
+extension Turn where Definition: ChatAgent {
+    /// Stops the answer that a user message or an assistant message identifies, or all answers.
+    mutating func stopAnswers(messageID id: String?) throws -> [String] {
+        try stopAnswers(id: id.map { UIMessage.promptID(ofAnswer: $0) ?? $0 })
+    }
+}
+
+extension ToolUse {
+    var uiInput: RawJSON { Self.structure(in: arguments) ?? .string(arguments) }
+
+    var uiOutput: RawJSON { Self.structure(in: output ?? "") ?? .string(output ?? "") }
+
+    /// Returns the JSON object or array that the text contains, on one line as server-sent events require.
+    private static func structure(in text: String) -> RawJSON? {
+        guard let json = RawJSON(parsing: text), json.isObject || json.bytes.first == UInt8(ascii: "[") else {
+            return nil
+        }
+        // Valid JSON has line breaks only between its tokens.
+        return RawJSON(bytes: json.bytes.filter { $0 != UInt8(ascii: "\n") && $0 != UInt8(ascii: "\r") })
+    }
+}
+
+extension Answer {
+    var uiMetadata: RawJSON {
+        let counts: RawJSON = [
+            "steps": .integer(usage.steps), "attempts": .integer(usage.attempts),
+            "inputTokens": .integer(usage.inputTokens), "outputTokens": .integer(usage.outputTokens),
+            "cachedInputTokens": .integer(usage.cachedInputTokens),
+        ]
+        return ["status": .string(status.rawValue), "error": error.map(RawJSON.string), "usage": counts]
+    }
+}

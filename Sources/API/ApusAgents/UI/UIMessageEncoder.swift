@@ -1,0 +1,110 @@
+import ApusModels
+
+/// Translates the events of one answer into the chunks of the AI SDK's UI message stream.
+struct UIMessageEncoder {
+    private var openPart: (type: String, id: String)?
+    private var partCount = 0
+    private var isInStep = false
+    /// The calls whose complete input the client has received.
+    private var announced: Set<String>
+
+    /// - Parameter announced: The calls that the client has from an earlier response.
+    init(announced: Set<String> = []) { self.announced = announced }
+
+    mutating func chunks(for event: AnswerEvent) -> [RawJSON] {
+        switch event {
+        case .start(let id): return [["type": "start", "messageId": .string(UIMessage.answerID(for: id))]]
+        case .stepStart:
+            defer { isInStep = true }
+            return closeStep() + [["type": "start-step"]]
+        case .stepReset:
+            // The client drops its open parts too, so they must not be ended.
+            openPart = nil
+            return [["type": "reset-step"]]
+        case .text(let delta): return append(delta, to: "text")
+        case .reasoning(let delta): return append(delta, to: "reasoning")
+        case .toolStart(let id, let name):
+            announced.remove(id)
+            return closePart() + [
+                ["type": "tool-input-start", "toolCallId": .string(id), "toolName": .string(name)]
+            ]
+        case .toolArguments(let id, let delta):
+            return [
+                ["type": "tool-input-delta", "toolCallId": .string(id), "inputTextDelta": .string(delta)]
+            ]
+        case .tool(let use): return chunks(for: use)
+        case .end(let answer): return closeStep() + Self.ending(answer)
+        }
+    }
+
+    private mutating func chunks(for use: ToolUse) -> [RawJSON] {
+        let id = RawJSON.string(use.id)
+        let input: RawJSON = [
+            "type": "tool-input-available", "toolCallId": id, "toolName": .string(use.name),
+            "input": use.uiInput,
+        ]
+        var chunks: [RawJSON] = []
+        if announced.insert(use.id).inserted {
+            chunks.append(input)
+            if use.state == .awaitingApproval || use.state == .denied {
+                chunks.append(["type": "tool-approval-request", "toolCallId": id, "approvalId": id])
+            }
+        } else if use.state == .running {
+            // Removes the approval request from the display of other readers.
+            chunks.append(input)
+        }
+        switch use.state {
+        case .awaitingApproval, .running: break
+        case .succeeded:
+            chunks.append(["type": "tool-output-available", "toolCallId": id, "output": use.uiOutput])
+        case .failed:
+            chunks.append([
+                "type": "tool-output-error", "toolCallId": id, "errorText": .string(use.output ?? ""),
+            ])
+        case .denied: chunks.append(["type": "tool-output-denied", "toolCallId": id])
+        }
+        return chunks
+    }
+
+    private static func ending(_ answer: Answer) -> [RawJSON] {
+        let metadata: RawJSON = ["type": "message-metadata", "messageMetadata": answer.uiMetadata]
+        switch answer.status {
+        case .stopped: return [metadata, ["type": "abort"]]
+        case .failed: return [metadata, ["type": "error", "errorText": .string(answer.error ?? "")]]
+        case .completed, .queued, .running:
+            let reason: RawJSON =
+                switch answer.finishReason {
+                case .stop: "stop"
+                case .length: "length"
+                case .contentFilter: "content-filter"
+                case .other: "other"
+                case .toolCalls, nil: "tool-calls"
+                }
+            return [["type": "finish", "finishReason": reason, "messageMetadata": answer.uiMetadata]]
+        }
+    }
+
+    private mutating func append(_ delta: String, to type: String) -> [RawJSON] {
+        var chunks: [RawJSON] = []
+        if openPart?.type != type {
+            chunks = closePart()
+            partCount += 1
+            openPart = (type, "part-\(partCount)")
+            chunks.append(["type": .string("\(type)-start"), "id": .string("part-\(partCount)")])
+        }
+        chunks.append([
+            "type": .string("\(type)-delta"), "id": .string("part-\(partCount)"), "delta": .string(delta),
+        ])
+        return chunks
+    }
+
+    private mutating func closePart() -> [RawJSON] {
+        guard let part = openPart.take() else { return [] }
+        return [["type": .string("\(part.type)-end"), "id": .string(part.id)]]
+    }
+
+    private mutating func closeStep() -> [RawJSON] {
+        defer { isInStep = false }
+        return closePart() + (isInStep ? [["type": "finish-step"]] : [])
+    }
+}

@@ -1,0 +1,130 @@
+import ApusAgents
+import ApusClient
+import ApusTesting
+import Synchronization
+import Testing
+
+@Suite("Tools", .timeLimit(.minutes(2)))
+struct ToolTests {
+    @Test("Each kind of failure becomes an error result, and leaves no effect")
+    func failures() async throws {
+        var calls =
+            ScriptedModel.Reply.call("weather", ["city": "Atlantis"]) + .call("weather", ["town": "Rome"])
+        calls = calls + .call("note", ["value": "bad"]) + .call("refund", ["value": 13]) + .call("fly")
+        let (model, effects) = (ScriptedModel(calls, .text("Sorry.")), Effects())
+        let node = try await TestNode(model: model) { $0.effects = effects }
+        let exchange = try await node.ask("Go")
+        let expected = [
+            "no such city", "Invalid arguments: \"city\" is missing.", "bad note", "unlucky amount",
+            "There is no tool named \"fly\". The available tools are: weather, note, refund.",
+        ]
+        #expect(exchange.toolUses.map(\.output) == expected)
+        #expect(model.requests.last?.messages.last?.toolResults.allSatisfy(\.isError) == true)
+        #expect(exchange.answer.status == .completed)
+        #expect(try await node.chat.column("SELECT text FROM notes").isEmpty)
+        #expect(effects.count("unpay") == 1)
+    }
+
+    @Test("Calls run in parallel, and their results keep the order of the calls")
+    func parallel() async throws {
+        let (arrivals, arrive) = AsyncStream<Void>.makeStream()
+        let model = ScriptedModel(.call("meet", ["value": 1]) + .call("meet", ["value": 2]), .text("Met."))
+        let node = try await TestNode(model: model) {
+            $0.extraTools = [
+                .step("meet", "") { (number: Int) -> Int in
+                    if number == 1 { for await _ in arrivals { break } } else { arrive.yield() }
+                    return number
+                }
+            ]
+        }
+        try await node.ask("Go")
+        #expect(model.requests.last?.messages.last?.toolResults.map(\.content) == ["1", "2"])
+    }
+
+    @Test("A turn tool's SQL reaches the next system prompt")
+    func context() async throws {
+        let model = ScriptedModel(.call("note", ["value": "likes tea"]), .text("Noted."))
+        try await TestNode(model: model).ask("Go")
+        #expect(model.requests.map(\.system) == ["Help.", "Help.\n\nlikes tea"])
+    }
+
+    @Test("A workflow tool sleeps for days, and a stop compensates it", arguments: [false, true])
+    func longTool(stops: Bool) async throws {
+        let (model, effects) = (ScriptedModel(.call("refund", ["value": 7]), .text("Paid.")), Effects())
+        let node = try await TestNode(model: model) { $0.effects = effects }
+        try await node.ask(Prompt("Go", id: "m"))
+        try await node.advance(by: .days(2))
+        if stops { #expect(try await node.chat.stop(nil) == ["m"]) }
+        try await node.advance(by: .days(2))
+        let exchange = try await node.exchange("m")
+        #expect(exchange.answer.status == (stops ? .stopped : .completed))
+        #expect([effects.count("pay"), effects.count("unpay")] == [1, stops ? 1 : 0])
+    }
+
+    @Test("Each call waits for its own decision, across hibernation")
+    func approvals() async throws {
+        let calls = ScriptedModel.Reply.call("refund", ["value": 100]) + .call("refund", ["value": 200])
+        let (model, effects) = (ScriptedModel(calls, .text("Done.")), Effects())
+        let node = try await TestNode(model: model) { $0.effects = effects }
+        let ids = try await node.ask(Prompt("Go", id: "m")).toolUses.map(\.id)
+        try await node.advance(by: .days(30))
+        #expect(effects.count("pay") == 0)
+
+        for _ in 0..<2 { try await node.chat.approve(Approval(id: ids[1], approved: true)) }
+        #expect(try await node.exchange("m").toolUses.map(\.state) == [.awaitingApproval, .succeeded])
+        try await node.chat.approve(Approval(id: ids[0], approved: false, reason: "too much"))
+        let exchange = try await node.exchange("m")
+        #expect(exchange.toolUses.first?.output?.hasSuffix("Reason: too much") == true)
+        #expect(exchange.answer.status == .completed)
+        #expect(effects.count("pay") == 1)
+
+        for (id, code) in [
+            (ids[0], "approval_closed"), ("call-9-9-9", "unknown_approval"), ("x", "unknown_approval"),
+        ] {
+            let error = await #expect(throws: ActorError.self) {
+                try await node.chat.approve(Approval(id: id, approved: true))
+            }
+            #expect(error?.code == code)
+        }
+    }
+
+    @Test("mayDecide rejects a caller's approval")
+    func forbiddenApproval() async throws {
+        let node = try await TestNode(model: ScriptedModel(.call("forbidden"))) {
+            $0.extraTools = [.turn("forbidden", "", needsApproval: true) { (_, _: NoInput) in "ran" }]
+        }
+        let id = try #require(try await node.ask(Prompt("Go", id: "m")).toolUses.first?.id)
+        let error = await #expect(throws: ActorError.self) {
+            try await node.chat.approve(Approval(id: id, approved: true))
+        }
+        #expect(error?.code == "forbidden")
+        #expect(try await node.exchange("m").toolUses.map(\.state) == [.awaitingApproval])
+    }
+
+    @Test("A tool set is listed once for each answer, and a duplicate name fails the answer")
+    func toolSets() async throws {
+        let names = Mutex(["extra", "weather"])
+        let model = ScriptedModel(.call("extra", ["a": 1]), .text("Done."))
+        let set = Tool<Support>.set("remote") {
+            names.withLock { $0.removeFirst() }
+        } tools: { name in
+            [
+                .step(ToolDefinition(name: name, description: "", inputSchema: ["type": "object"])) {
+                    $0.arguments
+                }
+            ]
+        }
+        let node = try await TestNode(model: model) { $0.extraTools = [set] }
+        #expect(try await node.ask("Go").toolUses.map(\.output) == [#"{"a":1}"#])
+        #expect(try await node.ask("Again").answer.error == "two tools are named \"weather\"; rename one")
+    }
+
+    @Test("A huge result is truncated between characters")
+    func hugeResult() async throws {
+        let node = try await TestNode(model: ScriptedModel(.call("dump"), .text("Read."))) {
+            $0.extraTools = [.step("dump", "") { (_: NoInput) in String(repeating: "€", count: 100_000) }]
+        }
+        let output = try await node.ask("Go").toolUses.first?.output
+        #expect(output?.hasSuffix("€\n[truncated: 37857 more bytes]") == true)
+    }
+}

@@ -1,0 +1,50 @@
+import ApusAgents
+
+/// A tool loop as a worker's job. The comparison with the reference run verifies that its tool runs once.
+struct Agents: Feature {
+    enum Operation: Codable { case generate(Int) }
+
+    /// Calls `remember` with the prompt's number, and then repeats the result.
+    private struct Model: ChatModel {
+        func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
+            if let result = request.messages.last?.toolResults.first {
+                return ModelResponse(message: .assistant(result.content), finishReason: .stop)
+            }
+            let call = ToolCall(id: "1", name: "remember", arguments: request.messages.last?.text ?? "")
+            return ModelResponse(
+                message: ChatMessage(role: .assistant, parts: [.toolCall(call)]), finishReason: .toolCalls)
+        }
+    }
+
+    private static let (calls, answers) = ("agent-calls", "agent-answers")
+
+    static var targets: [String] { ActorKeys.workers }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation { .generate(dice.id()) }
+
+    func perform(_ operation: Operation, on actor: TestActor) async throws {
+        try await actor.enqueue("jobs", Call(Self.self, operation).json)
+    }
+
+    func check(_ actor: TestActor) async throws {
+        let (calls, answers) = (actor.list(Self.calls), actor.list(Self.answers))
+        try verify(
+            Set(answers).isSubset(of: calls), "an answer contains the result of a committed tool call",
+            "calls \(calls), answers \(answers)")
+    }
+
+    static func run(
+        _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int {
+        guard case .generate(let id) = operation else { return 0 }
+        let remember = Tool<Subject>.turn("remember", "") { (turn, value: Int) -> Int in
+            turn.append(value, to: calls)
+            return value
+        }
+        let answer = try await workflow.generate(
+            "agent", model: Model(), messages: [.user(#"{"value":\#(id)}"#)], tools: [remember],
+            output: Int.self)
+        try await workflow.turn("answer") { $0.append(answer.output, to: answers) }
+        return answer.output
+    }
+}
