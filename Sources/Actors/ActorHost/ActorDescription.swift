@@ -14,8 +14,9 @@ enum ActorDescription {
         if actor.lifecycle.isActive, !actor.isParked { actor.run.describe() }
         return describe(
             actor.address, createdAt: actor.createdAt, state: actor.instance.encodedState, input: actor.input,
-            run: actor.run.record, parking: actor.parking, queues: actor.mailbox.counts,
-            undelivered: actor.undelivered(), schedules: actor.schedules, isAwake: !actor.isParked,
+            run: actor.run.record, parking: actor.parking, queues: actor.parts.queues.mailbox.counts,
+            undelivered: actor.parts.outbox.undelivered(actor), schedules: actor.parts.schedules.book,
+            isAwake: !actor.isParked,
             next: actor.run.nextEvent)
     }
 

@@ -68,7 +68,7 @@ extension Shard {
 extension LiveActor {
     /// Whether it waits, or effects of its steps run, and nothing else goes on.
     fileprivate var isAtRest: Bool {
-        lifecycle.isActive && turn == nil && slot.queue.afterTurn.isEmpty && actions.isEmpty
+        lifecycle.isActive && turn == nil && slot.queue.afterTurn.isEmpty && parts.actions.running.isEmpty
             && (run.isStopped || run.isAtRest)
     }
 }

@@ -73,6 +73,6 @@ extension ActorHost {
     /// Parks an actor in memory as if its code had harmed the node; for tests.
     package func quarantine(_ actor: ActorAddress, _ reason: String) async {
         let shard = shard(of: ring.partition(of: actor))
-        await shard.executor.run { shard.partition(of: actor)?.actors[actor]?.park(.quarantined, reason) }
+        await shard.executor.run { shard.partition(of: actor)?.actors[actor]?.faults.quarantine(reason) }
     }
 }

@@ -137,7 +137,7 @@ package final class TrialNode<R: Registry>: Sendable {
         return steps
     }
 
-    /// As the host names runs, see `LiveActor.nameRun`.
+    /// As the host names runs, see `LiveActor.runName`.
     private static func runName(_ actor: StoredActor, in store: MemoryStore) -> [UInt8] {
         var writer = ByteWriter()
         writer.fixed(store.identity.cluster.high)

@@ -80,7 +80,7 @@ extension Shard {
             }
         }
         if entry.resumesRun { log.actors.stalled.remove(key.actor) }
-        if let actor { return actor.resumeAfterUpgrade(entry) }
+        if let actor { return actor.activation.resumeAfterUpgrade(entry) }
         timers.schedule(key, at: reading.wall.rawValue)
         checkTimersSoon()
         if log.calls.hasSuspended(to: entry.address) { log.calls.resume(to: entry.address) }
@@ -93,17 +93,6 @@ extension LiveActor {
     func awaitUpgrade(after error: any Error, _ update: (inout UpgradeWaitlist.Entry) -> Void = { _ in }) {
         guard let version = (error as? ActorError)?.awaitedVersion else { return }
         shard.upgradeWaitlist.add(timerKey, address, until: version, update)
-    }
-
-    fileprivate func resumeAfterUpgrade(_ entry: UpgradeWaitlist.Entry) {
-        guard run.record.parking == nil else { return }
-        guard !isParked else {
-            // Its migrations or its quarantine waited. The next activation loads its code.
-            return comeAgain(.releaseAndReload)
-        }
-        if entry.repeatsWakeHook { performWakeHook() }
-        guard entry.resumesRun, lifecycle.isActive, run.record.status == .stalled else { return }
-        run.resumeAfterUpgrade()
     }
 }
 

@@ -46,7 +46,7 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
 
     func cancel() { actor.cancel(task) }
 
-    func giveUp() { actor.giveUp(self) }
+    func giveUp() { actor.faults.giveUp(self) }
 
     // MARK: ActionDriver
 
@@ -132,6 +132,6 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
         // The action may have timed out while its trap was located.
         guard !action.isOver || loss.isTrap else { return }
         if !action.isOver { owner.fail(action, .codeTrapped, actor) }
-        actor.whenFree { self.actor.strike(reason, isLast: false) }
+        actor.whenFree { self.actor.faults.strike(reason) }
     }
 }

@@ -89,6 +89,30 @@ extension LiveActor: QueueHost {
         run.offerMessages()
         arm()
     }
+
+    func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
+        guard !hasRunEnded else { return whenCommitted { request.reply(.failure(.runEnded)) } }
+        if let rejection = lifecycle.rejection { return refuseParked(request, rejection) }
+        let deadline = timeoutMillis.map { (now + .milliseconds(Int64(clamping: $0))).rawValue }
+        slot.queue.add(WaitQueue.Sender(request: request, message: message, timeout: deadline))
+        // Even with a timeout of zero, the response waits until the message is durable.
+        if timeoutMillis == 0 { whenCommitted { [self] in expireWaiters(now.rawValue) } }
+        arm()
+    }
+
+    func tellWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>) {
+        for sender in slot.queue.takeSenders(where: { $0.message == message }) {
+            sender.request.reply(result)
+        }
+        touch()
+    }
+
+    func expireWaiters(_ time: UInt64) {
+        let expired = slot.queue.takeSenders { ($0.timeout ?? .max) <= time }
+        if !expired.isEmpty {
+            whenCommitted { for sender in expired { sender.request.reply(.success(.timedOut)) } }
+        }
+    }
 }
 
 extension LiveActor: ScheduleHost {
@@ -133,37 +157,7 @@ extension LiveActor: DatabaseHost {
     }
 
     func retry(_ request: ShardRequest) { log.dispatcher.retry(request) }
-
-    /// Wakes an actor that has just been loaded, once its migrations have succeeded or failed.
-    func wakeWhenMigrated(isInterrupted: Bool) {
-        guard !isParked else { return wake() }
-        migrate(isInterrupted: isInterrupted) { [self] failure in
-            if failure == nil { shard.counters.wakes += 1 }
-            wake()
-        }
-    }
-
-    /// Runs the migrations. If they fail, the actor runs no code until it is released or activated again.
-    func migrate(isInterrupted: Bool, isRetry: Bool = false, done: @escaping (ActorError?) -> Void) {
-        parts.database.migrate(isInterrupted: isInterrupted, isRetry: isRetry, self) { [self] error in
-            guard let error else {
-                log.actors.unreadable[id] = nil
-                return done(nil)
-            }
-            let known = error as? ActorError
-            let reason = "the database migration failed: \(known?.message ?? "\(error)")"
-            // A migration that was cancelled at the end of the epoch may succeed in the next one.
-            if !lifecycle.isLost, log.actors.unreadable[id]?.reason != reason {
-                logger.error("\(address): \(reason)")
-                log.actors.unreadable[id] = Parking(cause: .byHand, reason: reason, since: now.rawValue)
-            }
-            awaitUpgrade(after: error)
-            let refusal = known.flatMap { $0.awaitedVersion == nil ? nil : $0 } ?? .databaseUnreadable
-            instance = ParkedInstance(state: instance.encodedState, refusal: refusal)
-            lifecycle.blockCode(refusal)
-            done(refusal)
-        }
-    }
+    func reload() { deactivation.reload() }
 }
 
 private struct StoredItems: ActorStorage {

@@ -36,6 +36,30 @@ extension LiveActor {
         }
     }
 
+    /// Rejects a request that needs the code of a parked actor. A call from another actor waits for the release.
+    func refuseParked(_ request: ShardRequest, _ rejection: ActorError) {
+        if !log.calls.suspend(request) { shard.answerRead(request, with: .failure(rejection)) }
+    }
+
+    /// Answers a request to create an actor that already exists.
+    func answerCreation(_ request: ShardRequest, mustBeNew: Bool) throws {
+        let running = parts.actions.runningRequest(withKeyOf: request.request)
+        if try parts.deduplication.checkKey(of: request.request, running: running, self) == .reused {
+            return answerRead(request, with: .failure(.idempotencyKeyReused))
+        }
+        let earlier = try request.request.identity.map {
+            try parts.deduplication.recall($0.identityInActor, self)
+        }
+        // The request was addressed to a previous actor with this key.
+        if earlier == .known(.destroyed) { return request.reply(.failure(.destroyed(address))) }
+        let isCreator = earlier == .known(.reply(ReplyRecord.creation))
+        guard isCreator || !mustBeNew else {
+            return answerRead(
+                request, with: .failure(ActorError(.duplicateKey, "actor \(address) already exists")))
+        }
+        answerRead(request, with: .success(.created(isCreator, ActorDescription.of(self))))
+    }
+
     /// Answers a repeated request. Returns false if the request is new.
     func answerIfKnown(_ request: ShardRequest) -> Bool {
         let running = parts.actions.runningRequest(withKeyOf: request.request)

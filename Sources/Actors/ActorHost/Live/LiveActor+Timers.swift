@@ -1,14 +1,25 @@
+import Apus
 import ApusIdentifiers
 import DequeModule
 import MailboxCore
 import TimeAndChance
 import WorkflowCore
 
-/// When an actor has to do something by itself.
+/// The actor's one timer, which serves the run, the parts, waiting senders and hibernation.
 extension LiveActor {
     var timerKey: Shard.TimerKey { Shard.TimerKey(partition: partition, actor: id) }
 
-    /// Makes sure that the shard's timer comes no later than the next thing that this actor must do.
+    var scheduleTimer: Timestamp? { parts.schedules.timer(self) }
+
+    /// A busy actor is checked again after this time, so zero would keep its shard from sleeping.
+    private var idleMicros: UInt64 {
+        let micros = UInt64(clamping: (shard.settings.idleOverride ?? options.idle).wholeMicroseconds)
+        return micros < 1_000 && shard.time.clock.isReal ? 1_000 : micros
+    }
+
+    func touch() { lastActivity = shard.reading.wall.rawValue }
+
+    /// Advances the timer if the actor's next deadline is earlier.
     func arm() {
         var next = lastActivity &+ idleMicros
         if next < lastActivity { next = .max }
@@ -23,7 +34,7 @@ extension LiveActor {
 
     func timerFired() {
         armed = nil
-        guard lifecycle.isActive else { return departAnyway() }
+        guard lifecycle.isActive else { return deactivation.abandonTasks() }
         guard turn == nil else { return slot.queue.afterTurn.append { [self] in timerFired() } }
         // Without the rule, what is due within half a second counts as due.
         let time = shard.settings.rules.contains(.timersInTime) ? now : now + .milliseconds(500)
@@ -33,13 +44,13 @@ extension LiveActor {
         if shard.reading.wall.rawValue >= run.progressDeadline { recordProgress() }
         if let horizon = run.endDueWaits(at: time), lifecycle.isActive, scheduleTimer ?? horizon <= horizon {
             // The schedule book needs the real time to decide which times were missed.
-            fireSchedule(max(horizon, now))
+            parts.schedules.fireNext(at: max(horizon, now), self)
         }
         // The action may have ended it.
         guard lifecycle.isActive else { return }
         let isIdle = shard.reading.wall.rawValue >= lastActivity &+ idleMicros
         if isIdle, isQuiet, run.isStopped || !shard.live.stubbornKinds.contains(address.kind.name) {
-            hibernate()
+            deactivation.hibernate()
         } else {
             if isIdle { touch() }
             arm()

@@ -10,45 +10,43 @@ import ScheduleCore
 import TimeAndChance
 import WorkflowCore
 
-/// An actor in memory: its typed instance, its run, its queues, and who waits for it.
+/// An actor in memory. It connects its parts and its run to the shard, runs one turn at a time, and writes their
+/// changes as records. A feature belongs in an `ActorPart`, and a change of the lifecycle in an `ActorProcedure`.
 ///
-/// Sound to share: constants aside, everything is touched only by the thread that has the seat of its shard.
+/// Sound to share: the mutable state is used only by the thread that runs its shard.
 final class LiveActor: @unchecked Sendable {
-    /// A cycle while the actor is in memory; a shard lives as long as its process.
     let shard: Shard
-    /// The kind's options, read once.
-    let options: ActorOptions
-    let address: ActorAddress
-    /// The epoch of the partition that it lives in.
+    /// The partition, in the epoch of this activation.
     let log: OwnedPartition
-    var partition: PartitionID { log.id }
-    let kind: any ActorKindDefinition
-    var instance: any ActorInstance
-    let parts: ActorParts
     let slot: ActorSlot
-    var input: [UInt8]? { run.input }
-    var id: ActorID
-    var createdAt: UInt64
-    var lastPosition = LogPosition.zero
-    /// The synchronous code of users that runs now. Whatever else would enter such code of this actor waits
-    /// for its end, which may take a while: the shard's other actors go on meanwhile.
-    var turn: TurnPlace?
-    /// Who asked for that turn.
-    var turnCaller: TurnCaller?
-
+    let address: ActorAddress
+    let kind: any ActorKindDefinition
+    /// A copy of the kind's options, which each step reads.
+    let options: ActorOptions
+    let parts: ActorParts
     let runState: RunState
+    let createdAt: UInt64
+    var id: ActorID
+    /// The user's code and state; a `ParkedInstance` until it is loaded, and while the actor is parked.
+    var instance: any ActorInstance
+
+    /// The synchronous user code that is running, and its origin.
+    var turn: TurnPlace?
+    var turnCaller: TurnCaller?
+    /// Calls of the run and of actions that have not returned.
+    var calls = OpenSet<OpenCall>()
+
     /// The next record.
     #if !DEBUG
     @exclusivity(unchecked)
     #endif
     var commit: ActorCommit
+    var lastPosition = LogPosition.zero
 
-    /// Whether the run has left a history; nil: not known yet. See `refusesMessages`.
+    /// Whether the run has a history; nil until `refusesMessages` needs it.
     var hasWorked: Bool?
-    /// Calls of the run and of actions that have not returned.
-    var calls = OpenSet<OpenCall>()
-
     var lastActivity: UInt64
+    /// When the actor's timer fires.
     var armed: UInt64?
 
     /// An actor that is about to be created.
@@ -62,7 +60,6 @@ final class LiveActor: @unchecked Sendable {
         self.shard = shard
         self.log = log
         slot = ActorSlot(address, .active(.enabled))
-        // Until it is created.
         instance = ParkedInstance(state: [], refusal: .codeTrapped)
         parts = ActorParts(
             StoredPages(shard.store, log.id), among: shard.openDatabases,
@@ -75,7 +72,7 @@ final class LiveActor: @unchecked Sendable {
         lastActivity = shard.reading.wall.rawValue
     }
 
-    /// An actor from storage; `load` is to follow.
+    /// A stored actor, which `Activation.load` completes.
     init(
         restoring stored: StoredActor, kind: any ActorKindDefinition, shard: Shard, in log: OwnedPartition,
         holding hold: Parking? = nil
@@ -99,32 +96,44 @@ final class LiveActor: @unchecked Sendable {
             StoredPages(shard.store, log.id), among: shard.openDatabases,
             isSimulated: shard.settings.steppedSeed != nil)
         parts.database.pages.name(stored.id)
-        // Until the actor is loaded.
         instance = ParkedInstance(state: stored.state ?? [], refusal: .codeTrapped)
     }
 
-    /// Reads everything of an actor that storage has.
-    func load(_ stored: StoredActor) throws {
-        if shard.store.formatVersion < .v2 { commit.storedFeature = try storedFeature(stored) }
-        loadInstance(stored)
-        if !hasRunEnded { try run.loadHistory() }
-        try parts.restore(self)
-    }
+    var activation: Activation { Activation(actor: self) }
+    var deactivation: Deactivation { Deactivation(actor: self) }
+    var faults: CodeFaults { CodeFaults(actor: self) }
 
-    /// Finds the version 2 formats that an earlier release has stored in a version 1 cluster.
-    private func storedFeature(_ stored: StoredActor) throws -> RecordAdmission.Feature? {
-        if try stored.stateEdits.count > 0 || pages.pageCount() > 0
-            || !shard.store.items(of: id, in: partition, space: .schedule).isEmpty
-        {
-            return .storage
-        }
-        let history = try shard.store.items(of: id, in: partition, space: .history)
-        let operations = history.map { TurnOperation.put(.history, id: $0.id, $0.body) }
-        let all = operations + [.set(.run, stored.run ?? [])]
-        return all.contains { RecordAdmission.format(of: $0) != nil } ? .runs : nil
-    }
+    // MARK: Status
 
+    var partition: PartitionID { log.id }
     var now: Timestamp { log.now(shard.reading) }
+    var input: [UInt8]? { run.input }
+
+    var lifecycle: Lifecycle {
+        get { slot.lifecycle }
+        _modify { yield &slot.lifecycle }
+    }
+
+    /// Whether none of its code runs in this activation.
+    var isParked: Bool { lifecycle.rejection != nil }
+    /// The parking by an operator or by a quarantine. Format version 1 cannot store a quarantine, which then
+    /// lasts until the upgrade or the next restart.
+    var explicitParking: Parking? { run.record.parking ?? shard.upgradeWaitlist.actors[timerKey]?.quarantine }
+    /// Also covers an actor whose state or database the code of this process cannot read.
+    var parking: Parking? { explicitParking ?? log.actors.unreadable[id] }
+
+    /// Whether the actor only waits, and so can hibernate.
+    var isQuiet: Bool {
+        lifecycle.isActive && turn == nil && slot.queue.senders.isEmpty && (run.isStopped || run.isWaiting)
+            && log.isCommitted && !parts.isBusy(at: now)
+    }
+
+    /// Whether a change of owner would interrupt running code.
+    var isWorking: Bool {
+        lifecycle.isActive
+            && (turn != nil || run.attempts > 0 || !parts.actions.running.isEmpty
+                || parts.streaming.hasOpeningReply)
+    }
 
     /// Identifies a run globally: by its cluster, its actor, and how often it was restarted.
     static func runName(
@@ -135,20 +144,8 @@ final class LiveActor: @unchecked Sendable {
         writer.fixed(store.cluster.low)
         writer.string(address.description)
         writer.varint(life.origin ?? id.rawValue)
-        // What begins anew is another run for all that it calls.
+        // A restarted run is a different run for the services that it calls.
         if life.restarts > 0 { writer.varint(life.restarts) }
         return writer.bytes
-    }
-
-    func touch() { lastActivity = shard.reading.wall.rawValue }
-
-    var lifecycle: Lifecycle {
-        get { slot.lifecycle }
-        _modify { yield &slot.lifecycle }
-    }
-
-    /// Calls `body` when the actor has ended its current turn or, if it is leaving, has left memory.
-    func whenGone(_ body: @escaping () -> Void) {
-        if lifecycle.isActive { whenFree(body) } else { slot.queue.afterUnload.append(body) }
     }
 }

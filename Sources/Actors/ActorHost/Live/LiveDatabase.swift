@@ -81,7 +81,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     private func use<Value: Sendable>(
         _ access: DatabaseAccess, in turn: UInt64, _ body: (ActorDatabase) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
-        guard apus_guest_stack_left() >= Self.stackBytesMin else {
+        // An unknown stack size is `SIZE_MAX`, which Swift imports as -1.
+        guard UInt(bitPattern: apus_guest_stack_left()) >= Self.stackBytesMin else {
             throw DatabaseError(.limit, "the thread's stack is almost full; check for infinite recursion")
         }
         return try lock.withLock { (_) throws(DatabaseError) -> Value in
@@ -294,9 +295,9 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     }
 
     /// How many commits the operations of a record have.
-    func changes(in operations: [TurnOperation]) -> Int {
-        guard !operations.isEmpty, isUsed.load(ordering: .relaxed) else { return 0 }
-        return operations.count { if case .changeDatabase = $0 { true } else { false } }
+    func changes(in operations: @autoclosure () -> [TurnOperation]) -> Int {
+        guard isUsed.load(ordering: .relaxed) else { return 0 }
+        return operations().count { if case .changeDatabase = $0 { true } else { false } }
     }
 
     /// So many commits, the oldest of those that had no record, are in the log at that position.

@@ -60,36 +60,23 @@ struct Tombstone {
         guard case .reply(let bytes) = outcome, bytes != ReplyRecord.creation else { return .destroyed }
         return outcome
     }
-}
 
-extension LiveActor {
-    /// The operations of the record that ends the actor.
-    /// - Parameter extra: memories of the request that asked for it, and messages that leave with it.
-    func ending(_ extra: [TurnOperation]) -> [TurnOperation] {
-        commit.removeAll()
-        // Requests under way get their answer now, and the same one when they are repeated.
-        var extra = extra + run.cancelChildren()
-        for action in parts.actions.running + parts.streaming.running {
-            if let identity = action.identity { extra += remember(identity, .destroyed) }
-        }
-        run.replaceRecord(
-            by: RunRecord(status: .destroyed, since: now.rawValue, startedAt: run.record.startedAt))
-        run.markChanged(!deduplication.isEmpty)
-        guard !deduplication.isEmpty else { return [.destroy] + extra.filter(\.isOfPartition) }
-        let spaces = ItemSpace.allCases.filter { $0 != .deduplication && !$0.isOfPartition }
-        var operations = spaces.map { space in
-            TurnOperation.deleteRange(space, from: [], through: [UInt8](repeating: 0xFF, count: 32))
+    /// Deletes everything of an actor except its deduplication entries.
+    /// - Parameter extra: of these operations, only new entries and those of the partition are kept.
+    static func operations(hasInput: Bool, keeping extra: [TurnOperation]) -> [TurnOperation] {
+        var operations = ItemSpace.allCases.filter { $0 != .deduplication && !$0.isOfPartition }.map {
+            TurnOperation.deleteRange($0, from: [], through: [UInt8](repeating: 0xFF, count: 32))
         }
         operations.append(.set(.state, []))
-        if input != nil { operations.append(.set(.input, [])) }
-        let memories = extra.filter { operation in
+        if hasInput { operations.append(.set(.input, [])) }
+        for operation in extra {
             switch operation {
             case .put(.deduplication, _, _), .delete(.deduplication, _), .deleteRange(.deduplication, _, _):
-                true
-            default: operation.isOfPartition
+                operations.append(operation)
+            default: if operation.isOfPartition { operations.append(operation) }
             }
         }
-        return operations + memories
+        return operations
     }
 }
 

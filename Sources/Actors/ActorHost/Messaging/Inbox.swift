@@ -158,7 +158,8 @@ final class Inbox {
         guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
         switch message.content {
         case .send(let queue, let body, let delivery):
-            return try actor.receive(body, to: queue, delivery, at: place) ? .performed : hold(message, place)
+            return try actor.parts.queues.receive(body, to: queue, delivery, position: { note(place) }, actor)
+                ? .performed : hold(message, place)
         case .call(let action, let input):
             if actor.isParked {
                 log.calls.begin(message, place)
@@ -245,10 +246,10 @@ final class Inbox {
                     return .performed
                 }
             case .returned(let queue, let body, let error):
-                actor.takeBack(
+                actor.parts.outbox.takeBack(
                     UndeliveredMessage(
                         time: actor.now.rawValue, target: message.sender, queue: queue, body: body,
-                        error: error), note(place))
+                        error: error), note(place), actor)
                 return .performed
             case .send, .call: break
             }

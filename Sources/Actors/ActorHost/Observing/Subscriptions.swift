@@ -129,7 +129,7 @@ final class Subscriptions {
     ) -> (life: UInt64, events: [(number: UInt64, payload: [UInt8])]) {
         if let actor = log.actors[address] {
             guard actor.run.record.status != .destroyed else { return (0, []) }
-            return (actor.id.rawValue, actor.retainedEvents.last(event, count: count))
+            return (actor.id.rawValue, actor.parts.events.retained.last(event, count: count))
         }
         do {
             guard let stored = try shard.store.actor(at: address, in: log.id) else { return (0, []) }

@@ -62,7 +62,7 @@ final class Handover {
         log.phase = .handingOver
         // One job for each actor, so that code that traps or blocks delays no other actor.
         for actor in log.actors.sorted where actor.lifecycle.isActive {
-            log.shard.executor.post { if log.phase == .handingOver { actor.leaveInOrder() } }
+            log.shard.executor.post { if log.phase == .handingOver { actor.deactivation.leaveForHandover() } }
         }
         log.shard.executor.post {
             log.shard.whenCommitted(log, .call { if log.phase == .handingOver { log.handover.onDone?() } })

@@ -1,3 +1,4 @@
+import ClientProtocol
 import TimeAndChance
 
 /// The parts of one actor. To add a part, declare it here and list it in `each`.
@@ -55,6 +56,8 @@ final class ActorParts {
         each { $0.timerFired(at: time, host) }
         refreshTimes()
     }
+
+    func stop(with error: ActorError, _ host: any PartHost) { each { $0.stop(with: error, host) } }
 
     func isBusy(at time: Timestamp) -> Bool {
         var isBusy = false

@@ -19,7 +19,7 @@ protocol DatabaseHost: TurnHost {
     /// Calls `body` in a later round, once the state store has applied the position.
     func whenApplied(_ position: LogPosition, _ body: @escaping () -> Void)
     /// Activates the actor again from storage.
-    func comeAgain()
+    func reload()
     /// Handles a request again from the start.
     func retry(_ request: ShardRequest)
 }
@@ -132,7 +132,7 @@ final class DatabasePart: ActorPart {
             guard let staged = response.staged else {
                 return deduplication.respond(to: request, with: reply, recording: turn, host)
             }
-            StagingDriver(self, host) { if $0 != nil { host.comeAgain() } }.write(staged) { [self] result in
+            StagingDriver(self, host) { if $0 != nil { host.reload() } }.write(staged) { [self] result in
                 switch result {
                 case .success(let operations):
                     deduplication.respond(

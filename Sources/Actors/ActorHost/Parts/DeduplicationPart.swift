@@ -65,8 +65,13 @@ final class DeduplicationPart: ActorPart {
         }
     }
 
-    /// Takes over the entries of a destroyed actor with the same address.
-    func inherit(_ entries: DeduplicationCore) { core = entries }
+    /// Takes over the entries of a destroyed actor with the same address, and returns their operations.
+    func inherit(from tombstone: Tombstone) -> [TurnOperation] {
+        let inherited = tombstone.memory.inheritance(
+            bytesMax: Tombstone.inheritedBytesMax, Tombstone.surviving)
+        core = inherited.core
+        return inherited.changes.map(TurnOperation.init)
+    }
 
     // MARK: Looking up requests
 

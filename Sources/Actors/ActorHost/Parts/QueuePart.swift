@@ -36,7 +36,7 @@ final class QueuePart: ActorPart {
     /// would block the later messages of their partitions.
     static let parkedMessagesMax = 10_000
 
-    var mailbox = MailboxCore()
+    private(set) var mailbox = MailboxCore()
     private let deduplication: DeduplicationPart
     private let outbox: OutboxPart
 
@@ -247,7 +247,25 @@ final class QueuePart: ActorPart {
         host.handOver(message, then)
     }
 
-    // MARK: Completion and redelivery
+    // MARK: Taking, completion and redelivery
+
+    // The run records that it has taken or removed a message.
+
+    func take(from queues: [String], upTo limit: Int, at time: UInt64) -> [QueuedMessage] {
+        mailbox.take(from: queues, upTo: limit, at: time)
+    }
+
+    /// Makes the delayed messages that are due available for `mailbox.ready`.
+    func reveal(in queue: String, at time: UInt64) { mailbox.reveal(in: queue, at: time) }
+
+    func remove(_ number: UInt64) { mailbox.remove(number) }
+
+    func removeRedelivered() -> [QueuedMessage] { mailbox.removeRedelivered() }
+
+    /// Stores under which identity the reply to a message is kept; nil if the message is not queued.
+    func setRequester(_ identity: RequestIdentityID, of number: UInt64) -> TurnOperation? {
+        mailbox.setRequester(identity.encoded, of: number).map { .put($0) }
+    }
 
     /// Drops messages that are older than their queue's retention, and fails their senders' requests.
     func expire(in queues: [String], _ host: any QueueHost) {

@@ -21,7 +21,7 @@ final class MessageSelector {
 
     /// Returns the first matching message without removing it, and discards outdated stop messages.
     func select(at time: Timestamp, _ host: any RunHost) -> QueuedMessage? {
-        host.queues.mailbox.reveal(in: queue, at: time.rawValue)
+        host.queues.reveal(in: queue, at: time.rawValue)
         let ready = host.queues.mailbox.ready(in: queue)
         // Forgets the messages that other waits have taken.
         if rejected.count > 2 * ready.count { rejected.formIntersection(ready.map(\.number)) }
@@ -29,7 +29,7 @@ final class MessageSelector {
             if let matches = filter.matches, !host.enter(.value, { matches(message.body) }) {
                 rejected.insert(message.number)
             } else if message.number <= filter.stopsAfter ?? 0 {
-                host.queues.mailbox.remove(message.number)
+                host.queues.remove(message.number)
                 host.addToCommit([.deleteMessage(message.number)])
             } else {
                 return message

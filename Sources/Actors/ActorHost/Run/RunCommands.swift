@@ -294,7 +294,7 @@ struct RunReset {
     fileprivate func apply(_ recovery: RunRecovery) -> [TurnOperation] {
         run.core.apply(recovery, at: run.now)
         run.host.report(.unstalled)
-        for number in recovery.retaken { run.host.queues.mailbox.remove(number) }
+        for number in recovery.retaken { run.host.queues.remove(number) }
         return recovery.changed.map(TurnOperation.init)
             + recovery.deleted.sorted().map(TurnOperation.deleteEntry)
             + recovery.retaken.sorted().map(TurnOperation.deleteMessage)

@@ -71,13 +71,13 @@ struct RunMessages {
         horizon: Timestamp? = nil, for node: Node
     ) -> [TakenMessage] {
         guard let selector else {
-            return queues.mailbox.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
+            return queues.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
         }
         // The run can be closed while the condition blocks its thread.
         guard let message = selector.select(at: time, run.host), run.isOpen(node),
             message.enqueuedAt <= horizon?.rawValue ?? .max
         else { return [] }
-        queues.mailbox.remove(message.number)
+        queues.remove(message.number)
         return [TakenMessage(message)]
     }
 
@@ -230,7 +230,7 @@ struct RunMessages {
     func releaseAll(_ error: any Error) -> RunChange {
         // A command can end the run while its code is inside loops and branches.
         let held = run.forks.scopesUnderWay.map { release($0, error, mayRedeliver: false) }
-        let returned = queues.mailbox.removeRedelivered().map(TakenMessage.init)
+        let returned = queues.removeRedelivered().map(TakenMessage.init)
         let operations = held.flatMap(\.operations) + returned.map { .deleteMessage($0.number) }
         return RunChange(operations: operations) { for change in held { change.committed() } }
             + discard(returned, error)

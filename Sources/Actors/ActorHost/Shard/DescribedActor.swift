@@ -27,7 +27,8 @@ enum DescribedActor {
     /// What came of the actor's schedules.
     func firings(in shard: Shard) throws -> Payload {
         switch self {
-        case .live(let actor): return ScheduleDescription.firings(actor.schedules, of: actor.address)
+        case .live(let actor):
+            return ScheduleDescription.firings(actor.parts.schedules.book, of: actor.address)
         case .stored(let actor, let log):
             let book = try shard.store.schedules(of: actor.id, in: log.id)
             return ScheduleDescription.firings(book, of: actor.address)

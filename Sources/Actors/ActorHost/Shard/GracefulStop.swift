@@ -27,10 +27,10 @@ final class GracefulStop {
         isStopping = true
         for actor in shard.live.values.sorted(by: { $0.address < $1.address }) where actor.lifecycle.isActive
         {
-            actor.settle()
+            actor.deactivation.settle()
             // A turn that still holds its thread counts if it ends in time.
             actor.whenFree { actor.run.close() }
-            actor.endActions(.stopping)
+            actor.parts.stop(with: .stopping, actor)
             actor.slot.queue.failSenders(.stopping)
         }
         for slot in shard.partitions.values.flatMap(\.actors.allSlots).sorted(by: { $0.address < $1.address })

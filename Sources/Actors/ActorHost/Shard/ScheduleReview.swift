@@ -78,7 +78,7 @@ final class ScheduleReview: @unchecked Sendable {
     private func review(_ key: Shard.TimerKey, _ shard: Shard) {
         guard let log = shard.partitions[key.partition], log.isServing else { return }
         if let actor = log.actors[key.actor] {
-            guard !actor.schedules.isEmpty else { return }
+            guard !actor.parts.schedules.book.isEmpty else { return }
             return actor.whenGone { [self] in
                 guard actor.lifecycle.isActive else { return review(key, shard) }
                 if !actor.isParked { actor.parts.schedules.followZoneRules(actor) }

@@ -111,18 +111,7 @@ extension Shard {
         switch try log.actors.find(address) {
         case .actor(let found):
             if found.lifecycle.isLeaving { return found.slot.queue.block(request) }
-            if try found.checkKey(of: request.request) == .reused {
-                return answerRead(request, with: .failure(.idempotencyKeyReused))
-            }
-            if try found.outlives(request.request.identity) {
-                return request.reply(.failure(.destroyed(address)))
-            }
-            let isMaker = try found.wasCreated(by: request.request.identity)
-            let reply: Result<ActorReply, ActorError> =
-                mustBeNew && !isMaker
-                ? .failure(ActorError("duplicate_key", "actor \(address) already exists", group: "actor"))
-                : .success(.created(isMaker, ActorDescription.of(found)))
-            answerRead(request, with: reply)
+            try found.answerCreation(request, mustBeNew: mustBeNew)
         case .none(let tombstone):
             if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
             let made = try log.actors.create(

@@ -20,7 +20,7 @@ extension Shard {
                 try ActorImage(piece: piece, in: log).head != nil
             else { throw ActorError.notFound(address) }
             let actor = LiveActor(creating: address, kind: kind, input: nil, shard: self, in: log)
-            try actor.createEmpty(replacing: tombstone, for: source)
+            try ImageRestore(actor: actor).createEmpty(replacing: tombstone, for: source)
             log.actors.add(created: actor, replacing: tombstone)
             return ManagementCommand(steering, request, for: actor).perform()
         }

@@ -213,7 +213,7 @@ extension ShardExecutor {
                 losses[number]?.yieldProcessor()
             }
             let overdue = losses.values.filter { $0.isGivenUp && $0.guest.culprit === guest.culprit }
-            if overdue.count >= LiveActor.overdueThreadsMax,
+            if overdue.count >= CodeFaults.overdueThreadsMax,
                 overdue.allSatisfy({ SuspectedDeadlock.applies(to: $0.thread, trapsBefore: trapsBefore) })
             {
                 apus_guests_declare_deadlock()

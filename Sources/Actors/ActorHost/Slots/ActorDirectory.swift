@@ -106,15 +106,10 @@ final class ActorDirectory {
         // Requests that arrive while its code decodes the state must wait for this activation.
         occupySlot(with: actor)
         register(actor)
-        let hasStagedChange: Bool
-        do {
-            hasStagedChange = try actor.pages.stagingMarker() != nil
-            try actor.load(stored)
-        } catch {
+        do { try actor.activation.load(stored) } catch {
             discard(actor)
             throw error
         }
-        actor.wakeWhenMigrated(isInterrupted: hasStagedChange)
         return actor
     }
 
@@ -133,7 +128,7 @@ final class ActorDirectory {
         do {
             // A rejected request must not leave an actor behind.
             if let operation { try actor.check(operation) }
-            try actor.create(by: request, replacing: tombstone)
+            try actor.activation.create(by: request, replacing: tombstone)
             // The epoch may have ended while its code ran.
             if log.isOver { throw ActorError.moved }
         } catch {
@@ -194,7 +189,7 @@ final class ActorDirectory {
     }
 
     private func remove(_ actor: LiveActor) {
-        if let wake = actor.nextWake {
+        if let wake = actor.deactivation.nextWake {
             shard.timers.schedule(actor.timerKey, at: wake)
         } else {
             shard.timers.cancel(actor.timerKey)
@@ -239,7 +234,7 @@ final class ActorDirectory {
             slot.lifecycle.lose()
             slot.queue.failUnstarted(.notOwner)
             for work in exchange(&slot.queue.afterUnload, with: []) { work() }
-            exchange(&slot.actor, with: nil)?.lose()
+            exchange(&slot.actor, with: nil)?.deactivation.lose()
         }
     }
 }

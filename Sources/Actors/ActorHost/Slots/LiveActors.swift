@@ -26,7 +26,10 @@ final class LiveActors {
             if cursor >= count { cursor = 0 }
             let actor = slots.all[cursor].actor
             cursor += 1
-            if let actor, actor !== newcomer, actor.hibernateIfPossible() { evicted += 1 }
+            if let actor, actor !== newcomer, actor.isQuiet {
+                actor.deactivation.hibernate()
+                evicted += 1
+            }
         }
     }
 

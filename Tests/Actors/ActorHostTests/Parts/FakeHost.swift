@@ -182,7 +182,7 @@ extension FakeHost: DatabaseHost {
     func endTurnWithoutThread(_ first: () -> Void) { first() }
     func append(_ operations: [TurnOperation]) { record(operations) {} }
     func whenApplied(_ position: LogPosition, _ body: @escaping () -> Void) { whenCommitted(body) }
-    func comeAgain() { isActive = false }
+    func reload() { isActive = false }
     func retry(_ request: ShardRequest) { request.reply(.failure(.moved)) }
 }
 

@@ -41,7 +41,7 @@ struct QueuePartTests {
     }
 
     private func take(from host: FakeHost) -> [QueuedMessage] {
-        host.parts.queues.mailbox.take(from: ["jobs"], upTo: 10, at: host.now.rawValue)
+        host.parts.queues.take(from: ["jobs"], upTo: 10, at: host.now.rawValue)
     }
 
     @Test func acceptedMessagesSurviveInOrder() throws {

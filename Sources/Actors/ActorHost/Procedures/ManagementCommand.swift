@@ -19,6 +19,13 @@ struct ManagementCommand {
     /// Why the actor is parked, unless it was only loaded without its code for this command.
     private var parking: Parking? { actor.lifecycle.isCommandOnly ? nil : actor.run.record.parking }
 
+    /// Why the code of this process cannot load the actor.
+    private var unreadable: ActorError? {
+        actor.log.actors.unreadable[actor.id].map {
+            $0.reason == ActorError.stateUnreadable.message ? .stateUnreadable : .databaseUnreadable
+        }
+    }
+
     func perform() {
         actor.touch()
         defer {
@@ -62,9 +69,9 @@ struct ManagementCommand {
             actor.refuseParked(request, .parked(actor.address, parking))
         case .park: return park()
         case .release: return try release()
-        case .readImage(let piece): return try actor.readImage(piece)
+        case .readImage(let piece): return try ImageRestore(actor: actor).readImage(piece)
         case .restore(let piece, let source):
-            try actor.restore(piece, from: source, request, confirm: confirm)
+            try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: confirm)
         case .unschedule(let name):
             let operations = actor.parts.schedules.cancel(name)
             guard !operations.isEmpty else { return "schedule \"\(name)\" does not exist" }
@@ -95,7 +102,7 @@ struct ManagementCommand {
         if let parking, parking.cause == .byHand {
             throw ActorError(.actorParked, "\(parking.reason); release it first")
         }
-        if let unreadable = actor.unreadable, parking == nil { throw unreadable }
+        if let unreadable, parking == nil { throw unreadable }
         let recovery = try commands.recover()
         let details = [parking.map { _ in "the actor was released" }, recovery?.detail].compactMap { $0 }
         guard !details.isEmpty else {
@@ -120,16 +127,16 @@ struct ManagementCommand {
             actor.run.park(parking)
             actor.record(confirmation)
         } else {
-            actor.park(parking, confirmation.operations, confirmation.committed)
+            actor.deactivation.park(parking, recording: confirmation)
         }
         return nil
     }
 
     private func release() throws -> String? {
         if actor.run.record.parking != nil {
-            try actor.refuseIfHalfRestored()
+            try ImageRestore(actor: actor).refuseIfHalfRestored()
             unpark(with: confirm("the actor was released"))
-        } else if let unreadable = actor.unreadable {
+        } else if let unreadable {
             guard unreadable == .databaseUnreadable else { throw unreadable }
             try retryMigration()
         } else {
@@ -146,7 +153,7 @@ struct ManagementCommand {
             actor.lifecycle.blockCode(.databaseUnreadable)
             actor.lifecycle.outlastCommand()
         }
-        actor.migrate(isInterrupted: isInterrupted, isRetry: true) { failure in
+        actor.activation.migrate(isInterrupted: isInterrupted, isRetry: true) { failure in
             guard let failure else {
                 return unpark(with: confirm("the migrations succeeded and the actor was released"))
             }

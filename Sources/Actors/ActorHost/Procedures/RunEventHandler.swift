@@ -21,8 +21,8 @@ struct RunEventHandler {
                 let suffix = others > 0 ? " (\(others) similar messages suppressed)" : ""
                 shard.logger.warning("\(message)\(suffix)", metadata: metadata)
             }
-        case .attemptAbandoned(let step): actor.giveUp(step)
-        case .threadLost(let reason): actor.whenFree { actor.strike(reason, isLast: false) }
+        case .attemptAbandoned(let step): actor.faults.giveUp(step)
+        case .threadLost(let reason): actor.whenFree { actor.faults.strike(reason) }
         case .waitBegan:
             log.observers.noteChange(of: actor.address)
             actor.touch()
@@ -30,7 +30,9 @@ struct RunEventHandler {
             actor.arm()
             // A run that only waits after a crash has survived. Recording that keeps the next restart from
             // counting another crash and from waking it.
-            if actor.run.record.crashWakes > 0, actor.run.isWaiting, actor.isAwake { actor.settle() }
+            if actor.run.record.crashWakes > 0, actor.run.isWaiting, actor.isAwake {
+                actor.deactivation.settle()
+            }
         case .catchUpReady: actor.timerFired()
         case .commandsReady: log.dispatcher.unblock(actor.slot)
         case .stalled(let cause):
@@ -46,7 +48,7 @@ struct RunEventHandler {
             if record.status == .failed { shard.counters.runsFailed += 1 }
             if record.status == .cancelled { shard.counters.runsCancelled += 1 }
             actor.slot.queue.failSenders(.runEnded)
-        case .hookAwaitsUpgrade(let error): actor.discardActivation(because: error)
+        case .hookAwaitsUpgrade(let error): actor.deactivation.discard(because: error)
         case .codeAbandoned(let isFirstCall):
             if isFirstCall, shard.live.stubbornKinds.insert(actor.address.kind.name).inserted {
                 shard.logger.warning(
@@ -55,8 +57,8 @@ struct RunEventHandler {
                     cannot hibernate while they wait; catch `StepFailure` instead of all errors
                     """)
             }
-            actor.departAnyway()
-        case .needsReactivation: actor.comeAgain()
+            actor.deactivation.abandonTasks()
+        case .needsReactivation: actor.deactivation.reload()
         }
     }
 }

@@ -8,49 +8,49 @@ import ScheduleCore
 import TimeAndChance
 import WorkflowCore
 
-/// Puts an image into the place of what a parked actor has, a piece in each record. The reason of the parking
-/// says that pieces are missing, so no code sees half an actor, also after a crash.
-extension LiveActor {
+/// Replaces the data of a parked actor with an image, one piece in each record. Until the last piece, the
+/// parking reason marks the restore as incomplete, so no code sees half an actor, even after a crash.
+struct ImageRestore: ActorProcedure {
+    let actor: LiveActor
+
     private func parking(restoring source: String) -> Parking {
-        Parking(cause: .byHand, reason: Steering.halfRestored + source.prefix(100), since: now.rawValue)
+        Parking(cause: .byHand, reason: Steering.halfRestored + source.prefix(100), since: actor.now.rawValue)
     }
 
     func refuseIfHalfRestored() throws(ActorError) {
         guard run.record.parking?.reason.hasPrefix(Steering.halfRestored) == true else { return }
         throw ActorError(
-            "half_restored", "\(address) is only partly restored; run `apus actors restore` again",
-            group: "actor")
+            .halfRestored, "\(address) is only partly restored; run `apus actors restore` again")
     }
 
     private func refuseUnlessParked() throws(ActorError) {
-        guard run.record.parking != nil, !lifecycle.isCommandOnly else {
+        guard run.record.parking != nil, !actor.lifecycle.isCommandOnly else {
             throw .notRestorable("\(address) is not parked")
         }
     }
 
-    /// Answers with a piece of what the tables have, without the database, which has a request of its own.
+    /// Returns a piece of the stored actor. The database is read with a separate request.
     func readImage(_ number: UInt64) throws -> String {
         try refuseUnlessParked()
         try refuseIfHalfRestored()
-        let position = shard.store.appliedPosition(of: partition)
-        guard let stored = try shard.store.actor(id, in: partition) else {
+        let position = shard.store.appliedPosition(of: actor.partition)
+        guard let stored = try shard.store.actor(actor.id, in: actor.partition) else {
             throw ActorError.notFound(address)
         }
         let image = try ActorImage(stored, at: position) { (space) throws(StoreError) in
-            space == .page ? [] : try shard.store.items(of: id, in: partition, space: space)
+            space == .page ? [] : try shard.store.items(of: actor.id, in: actor.partition, space: space)
         }
         let piece = image.pieces.dropFirst(Int(clamping: number)).first ?? ActorImage()
         return Data(piece.encoded()).base64EncodedString()
     }
 
-    /// Records an actor that has nothing yet, without any of its code.
+    /// Creates an empty, parked actor without running its code.
     func createEmpty(replacing tombstone: Tombstone?, for source: String) throws(ActorError) {
-        try admission.require(.storage, for: "restoring an actor")
+        try actor.admission.require(.storage, for: "restoring an actor")
         run.park(parking(restoring: source))
-        let (operations, remainder) = creation(replacing: tombstone, at: now)
-        try append(operations + [.set(.state, Array("{}".utf8))], of: tombstone?.id, wake: .never)
-        id = ActorID(rawValue: lastPosition.rawValue)
-        recordInBatches(remainder)
+        try actor.activation.writeFirstRecord(at: actor.now, replacing: tombstone, wake: .never) {
+            [.set(.state, Array("{}".utf8))]
+        }
     }
 
     func restore(
@@ -64,31 +64,31 @@ extension LiveActor {
         var operations = try piece.head.map(replace) ?? []
         operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
         let whole = Parking(
-            cause: .byHand, reason: Steering.restored + source.prefix(100), since: now.rawValue)
+            cause: .byHand, reason: Steering.restored + source.prefix(100), since: actor.now.rawValue)
         run.park(piece.isLast ? whole : parking)
-        lifecycle.blockCode(.parked(address, parking))
+        actor.lifecycle.blockCode(.parked(address, parking))
         if piece.isLast {
-            record(RunChange(operations: operations) + confirm("the actor was restored from \(source)"))
+            actor.record(RunChange(operations: operations) + confirm("the actor was restored from \(source)"))
         } else {
             let outcome = SteeringOutcome(changed: true, detail: parking.reason)
-            record(operations) { request.reply(.success(.output(outcome.document))) }
+            actor.record(operations) { request.reply(.success(.output(outcome.document))) }
         }
-        // Memory has what the actor was; the next request reads the tables.
-        log.actors.unreadable[id] = nil
-        lifecycle.leave()
-        whenCommitted { [self] in log.actors.unload(self) }
+        // Memory still holds the old data, so the next request must load the actor again.
+        log.actors.unreadable[actor.id] = nil
+        actor.lifecycle.leave()
+        unloadWhenCommitted()
     }
 
-    /// Takes the row of an image, and deletes the items that the image replaces. Later messages stay if
+    /// Applies the head of an image, and deletes the items that the image replaces. Later messages stay if
     /// they are queued, or if the run took them in a scope that is still open and has not completed them.
     private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
-        var restored = try head.runRecord(at: createdAt)
+        var restored = try head.runRecord(at: actor.createdAt)
         let origin = restored.life.origin ?? head.id.rawValue
-        restored.life.origin = origin == id.rawValue ? nil : origin
+        restored.life.origin = origin == actor.id.rawValue ? nil : origin
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
         let returned = run.record.status.hasEnded ? [] : run.returnTakenMessages()
         run.replaceRecord(by: restored)
-        streams.runReplaced(self)
+        parts.streams.runReplaced(actor)
         let deletions = ActorImage.spaces.map { space -> TurnOperation in
             let last =
                 space == .message
@@ -101,7 +101,7 @@ extension LiveActor {
 }
 
 extension ActorImage {
-    /// Reads a piece that came from outside. An actor must be able to load whatever passes.
+    /// Decodes and validates a piece from a client, so that the restored actor can be loaded.
     init(piece text: String, in log: OwnedPartition) throws(ActorError) {
         do {
             self = try Self.decode(Array(Data(base64Encoded: text) ?? Data()))
@@ -144,6 +144,6 @@ extension ActorImage.Item {
 
 extension ActorError {
     fileprivate static func notRestorable(_ reason: String) -> ActorError {
-        ActorError("not_restorable", reason, group: "actor")
+        ActorError(.notRestorable, reason)
     }
 }
