@@ -13,8 +13,13 @@ import Foundation
 /// The proxies and trusted certificate authorities that the conventional environment variables select.
 struct ConnectionSettings: Sendable {
     private let environment: [String: String]
+    private let tls: TLSConfiguration
 
-    init(environment: [String: String]) { self.environment = environment.filter { !$0.value.isEmpty } }
+    init(environment: [String: String]) {
+        self.environment = environment.filter { !$0.value.isEmpty }
+        tls = Self.tls(
+            file: self.environment["SSL_CERT_FILE"], directories: environment["SSL_CERT_DIR"] ?? "")
+    }
 
     func configuration(proxy: HTTPClient.Configuration.Proxy?) -> HTTPClient.Configuration {
         var configuration = HTTPClient.Configuration(tlsConfiguration: tls)
@@ -32,7 +37,7 @@ struct ConnectionSettings: Sendable {
         return configuration
     }
 
-    private var tls: TLSConfiguration {
+    private static func tls(file: String?, directories: String) -> TLSConfiguration {
         var tls = TLSConfiguration.makeClientConfiguration()
         tls.minimumTLSVersion = .tlsv12
         // BoringSSL's default list lacks Ed25519 and P-521, which private authorities use.
@@ -41,9 +46,18 @@ struct ConnectionSettings: Sendable {
             .rsaPssRsaeSha384, .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512,
             .ed25519,
         ]
-        if let file = environment["SSL_CERT_FILE"] { tls.trustRoots = .file(file) }
-        tls.additionalTrustRoots = (environment["SSL_CERT_DIR"] ?? "").split(separator: ":")
-            .map(String.init).filter { FileManager.default.fileExists(atPath: $0) }.map { .file($0) }
+        if let file { tls.trustRoots = .file(file) }
+        for directory in directories.split(separator: ":") {
+            // The system's bundle already contains the certificates of the system's directory.
+            let system = "/etc/ssl/certs"
+            if directory == system, [nil, system + "/ca-certificates.crt"].contains(file) { continue }
+            // NIOSSL accepts no directory as an additional root. OpenSSL reads only names like `5f3a9c01.0`.
+            let names = (try? FileManager.default.contentsOfDirectory(atPath: String(directory))) ?? []
+            let certificates = names.filter { $0.last?.isNumber == true }.flatMap {
+                (try? NIOSSLCertificate.fromPEMFile("\(directory)/\($0)")) ?? []
+            }
+            tls.additionalTrustRoots.append(.certificates(certificates))
+        }
         return tls
     }
 

@@ -18,6 +18,7 @@ final class HTTPTransport: Sendable {
 
     private struct ClientKey: Hashable {
         var proxy: HTTPClient.Configuration.Proxy?
+        var check: HostnameCheck
         var pool: Int
     }
 
@@ -60,15 +61,26 @@ final class HTTPTransport: Sendable {
         let proxy = try settings.proxy(for: address.server)
         let timeout = [call.timeout, StepAttempt.current?.timeout].compactMap { $0 }.min()
         var resends = call.isRepeatable ? Self.resendsMax : 0
+        let ownPool = HostnameCheck.host(address.server.host)
+        var check = HostnameCheck(for: address.server)
+        if check == .anyHost, clients.withLock({ $0.keys.contains { $0.check == ownPool } }) {
+            check = ownPool
+        }
         while true {
             let permit = try await gate(for: address.server).enter(timeout: timeout ?? HTTP.defaultTimeout)
             if deadline == nil { deadline = call.timeout.map { .now() + TimeAmount($0) } }
             let exchange = HTTPExchange(permit: permit)
             exchange.start(
-                request, on: client(ClientKey(proxy: proxy, pool: permit.pool)), deadline: deadline,
+                request, on: client(ClientKey(proxy: proxy, check: check, pool: permit.pool)),
+                deadline: deadline,
                 idleTimeout: call.idleTimeout)
             do {
                 return HTTPStream(try await exchange.head(), exchange, bytesMax: call.answerBytesMax)
+            } catch let failure as HostnameCheck.Failure {
+                guard check == .anyHost, failure.covers(address.server.host) else {
+                    throw HTTPCallError.unreachable(TransportFailure.wrongHost)
+                }
+                check = ownPool
             } catch {
                 // A server can close an idle connection at the moment that a request is sent on it.
                 guard resends > 0, permit.mayReuseConnection, exchange.wasClosedByServer else { throw error }
@@ -90,11 +102,14 @@ final class HTTPTransport: Sendable {
     private func client(_ key: ClientKey) -> HTTPClient {
         clients.withLock { clients in
             if let client = clients[key] { return client }
+            var configuration = settings.configuration(proxy: key.proxy)
+            configuration.http1_1ConnectionDebugInitializer = { key.check.verify($0) }
+            configuration.http2ConnectionDebugInitializer = { key.check.verify($0) }
             // With several event loops, the body is written after a thread hop. An error response that arrives
             // during the hop, such as an early 401, is then reported as `bodyLengthMismatch`.
             let client = HTTPClient(
                 eventLoopGroup: MultiThreadedEventLoopGroup.singleton.next(),
-                configuration: settings.configuration(proxy: key.proxy))
+                configuration: configuration)
             clients[key] = client
             return client
         }

@@ -13,6 +13,8 @@ import Darwin
 
 /// Interprets an error of async-http-client or of the libraries below it.
 struct TransportFailure {
+    static let wrongHost = "the server's certificate failed verification: it is not valid for this host"
+
     private let error: any Error
 
     init(_ error: any Error) { self.error = error }
@@ -29,6 +31,7 @@ struct TransportFailure {
     }
 
     func publicError(wasSent: Bool) -> any Error {
+        if error is HostnameCheck.Failure { return error }
         if let error = error as? HTTPClientError, !wasSent {
             // The description of these errors quotes the header values, which can be secrets.
             let invalidHeaders: [HTTPClientError] = [
@@ -52,7 +55,7 @@ struct TransportFailure {
         case NIOSSLError.noSuchFilesystemObject, NIOSSLError.failedToLoadCertificate:
             return "cannot read the certificate authority file; check SSL_CERT_FILE"
         case let error as NIOSSLExtraError where error == .failedToValidateHostname:
-            return "the server's certificate failed verification: it is not valid for this host"
+            return Self.wrongHost
         default: return HTTPCaller.reason(error)
         }
     }

@@ -9,13 +9,13 @@ import Testing
 
 @testable import ApusHTTP
 
-/// A certificate of its own authority, valid for 127.0.0.1 only.
+/// A certificate of its own authority, valid for 127.0.0.1 only unless other names are given.
 struct Identity {
     let context: OpaquePointer
     let file: String
     let keyFile: String
 
-    init() throws {
+    init(names: String = "IP:127.0.0.1") throws {
         let key = try #require(apus_generate_ed25519())
         let certificate = try #require(X509_new())
         defer {
@@ -30,7 +30,7 @@ struct Identity {
         let name = X509_get_subject_name(certificate)
         X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, "service", -1, -1, 0)
         X509_set_issuer_name(certificate, name)
-        try #require(apus_add_extension(certificate, certificate, NID_subject_alt_name, "IP:127.0.0.1") == 1)
+        try #require(apus_add_extension(certificate, certificate, NID_subject_alt_name, names) == 1)
         try #require(X509_sign(certificate, key, nil) > 0)
         context = try #require(SSL_CTX_new(TLS_server_method()))
         try #require(SSL_CTX_use_certificate(context, certificate) == 1)

@@ -1,0 +1,47 @@
+import NIOCore
+import NIOSSL
+
+/// Rejects a connection to a named host whose certificate is valid only for the host's IP address.
+///
+/// NIOSSL accepts a certificate that matches either the name or the peer's address, so an attacker who
+/// controls DNS could use a certificate for their own address. async-http-client does not tell its hooks which
+/// host a connection is for. A pool that is shared between hosts therefore rejects every certificate that
+/// lists an address, and a host that such a certificate also names gets a pool of its own.
+enum HostnameCheck: Hashable {
+    /// For plain HTTP and for URLs with an IP address, which NIOSSL verifies correctly.
+    case unnecessary
+    case anyHost
+    case host(String)
+
+    /// The error for a certificate that lists an address and is not known to name the host.
+    struct Failure: Error {
+        let names: [String]
+
+        func covers(_ host: String) -> Bool {
+            let host = host.hasSuffix(".") ? host.dropLast() : host[...]
+            let parent = host.drop { $0 != "." }
+            return names.contains { $0 == host || !parent.isEmpty && $0 == "*" + parent }
+        }
+    }
+
+    init(for server: ServiceAddress.Server) {
+        let isAddress = (try? SocketAddress(ipAddress: server.host, port: server.port)) != nil
+        self = server.isSecure && !isAddress ? .anyHost : .unnecessary
+    }
+
+    /// Checks a connection after its handshake and before its first request.
+    func verify(_ channel: any Channel) -> EventLoopFuture<Void> {
+        guard self != .unnecessary else { return channel.eventLoop.makeSucceededVoidFuture() }
+        return channel.nioSSL_peerCertificate().flatMapThrowing { certificate in
+            let entries = certificate.map { Array($0._subjectAlternativeNames()) } ?? []
+            guard entries.contains(where: { $0.nameType == .ipAddress }) else { return }
+            let names = entries.filter { $0.nameType == .dnsName }
+            let failure = Failure(
+                names: names.map { String(decoding: $0.contents, as: UTF8.self).lowercased() })
+            if case .host(let host) = self, failure.covers(host) { return }
+            // The pool must receive the failure before it sees the connection close.
+            channel.eventLoop.scheduleTask(in: .milliseconds(10)) { channel.close(promise: nil) }
+            throw failure
+        }
+    }
+}

@@ -1,0 +1,98 @@
+import Foundation
+import NIOCore
+import NIOHTTP1
+import NIOHTTP2
+import NIOPosix
+import NIOSSL
+import Testing
+
+@testable import ApusHTTP
+
+private final class NoContent: ChannelInboundHandler {
+    typealias InboundIn = HTTPServerRequestPart
+    typealias OutboundOut = HTTPServerResponsePart
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard case .end = unwrapInboundIn(data) else { return }
+        context.write(wrapOutboundOut(.head(.init(version: .http1_1, status: .noContent))), promise: nil)
+        context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
+    }
+}
+
+@Suite("Server certificates", .timeLimit(.minutes(2)))
+struct CertificateTests {
+    /// Returns whether two requests to `localhost` succeed.
+    private func isAccepted(
+        _ identity: Identity, over protocolName: String, environment: [String: String]
+    ) async throws -> Bool {
+        var tls = TLSConfiguration.makeServerConfiguration(
+            certificateChain: try NIOSSLCertificate.fromPEMFile(identity.file).map { .certificate($0) },
+            privateKey: .privateKey(try NIOSSLPrivateKey(file: identity.keyFile, format: .pem)))
+        tls.applicationProtocols = [protocolName]
+        let context = try NIOSSLContext(configuration: tls)
+        let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .childChannelInitializer { channel in
+                channel.pipeline.eventLoop.makeCompletedFuture {
+                    try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: context))
+                }.flatMap {
+                    channel.configureCommonHTTPServerPipeline { stream in
+                        stream.eventLoop.makeCompletedFuture {
+                            try stream.pipeline.syncOperations.addHandler(NoContent())
+                        }
+                    }
+                }
+            }
+            .bind(host: "127.0.0.1", port: 0).get()
+        defer { server.close(promise: nil) }
+        let transport = HTTPTransport(environment: environment)
+        let call = HTTPCall("GET", "https://localhost:\(try #require(server.localAddress?.port))/")
+        var statuses: [Int] = []
+        for _ in 0..<2 {
+            do { statuses.append(try await transport.perform(call).status) } catch HTTPCallError.unreachable(
+                let reason)
+            {
+                #expect(reason == TransportFailure.wrongHost)
+                // A rejected connection closes a moment later, which must not disturb its pool.
+                try await Task.sleep(for: .milliseconds(20))
+            }
+        }
+        return statuses == [204, 204]
+    }
+
+    @Test("A certificate must name the host; its address is not sufficient", arguments: ["http/1.1", "h2"])
+    func hostnames(protocolName: String) async throws {
+        let cases = [
+            "DNS:localhost": true, "DNS:LocalHost,IP:127.0.0.1": true, "IP:127.0.0.1": false,
+            "DNS:other.test,IP:127.0.0.1": false, "DNS:other.test": false,
+        ]
+        for (names, expected) in cases {
+            let identity = try Identity(names: names)
+            defer { identity.end() }
+            let environment = ["SSL_CERT_FILE": identity.file]
+            let result = try await isAccepted(identity, over: protocolName, environment: environment)
+            #expect(result == expected, "\(names)")
+        }
+    }
+
+    @Test("A wildcard covers exactly one label")
+    func wildcards() {
+        let failure = HostnameCheck.Failure(names: ["*.a.test", "*"])
+        let hosts = ["x.a.test", "x.a.test.", "a.test", "x.y.a.test", "single"]
+        #expect(hosts.map(failure.covers) == [true, true, false, false, false])
+    }
+
+    @Test("SSL_CERT_DIR adds authorities, and its missing directories are ignored")
+    func directory() async throws {
+        let identity = try Identity(names: "DNS:localhost")
+        let directory = identity.file + ".d"
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        defer {
+            identity.end()
+            try? FileManager.default.removeItem(atPath: directory)
+        }
+        try FileManager.default.copyItem(atPath: identity.file, toPath: directory + "/0123abcd.0")
+        #expect(
+            try await isAccepted(identity, over: "h2", environment: ["SSL_CERT_DIR": "/nowhere:" + directory])
+        )
+    }
+}
