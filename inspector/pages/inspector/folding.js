@@ -139,9 +139,9 @@ export function groupLabel(scope, group) {
  * The display name of an operation.
  * @param {Operation} operation
  */
-export function labelOf({ kind, name, path, entry }) {
+export function labelOf({ kind, name }) {
   if (kind === "iteration") return `iteration ${count(Number(name.slice(1)) + 1)}`
-  if (kind === "rollback") return `compensate ${(entry?.segments ?? path.split("/")).at(-2)}`
+  if (kind === "rollback") return "compensation"
   if (kind === "completion") return "reply to the sender"
   return name
 }

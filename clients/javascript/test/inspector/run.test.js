@@ -83,7 +83,7 @@ test("only steps tell when they began; what is between them takes the time betwe
 
 test("a step that was undone has that below it", () => {
   assert.deepEqual(rows(run("failed"), history("reserve", "reserve/#0 completed rollback", "pay failed")),
-    ["reserve", "  compensate reserve", "pay"])
+    ["reserve", "  compensation", "pay"])
 })
 
 test("how a step is undone does not go on before the run fails", () => {
@@ -106,7 +106,8 @@ test("a long wait is folded, is drawn wider than any step, and time never goes b
 
 test("a folded group of iterations includes the time of those that the history has dropped", () => {
   const entries = loop(50, 59)
-    .map((entry, place) => ({ ...entry, startedAt: time(5_000 + place * 100), at: time(5_100 + place * 100) }))
+    .map((entry, place) =>
+      ({ ...entry, startedAt: time(5_000 + place * 100), at: time(5_100 + place * 100) }))
   const { period } = fold(buildTree(run(), entries), new Map()).find(row => row.group)
   assert.deepEqual([period.start - begin, period.end - begin], [0, 6_000])
 })
