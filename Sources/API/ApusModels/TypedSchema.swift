@@ -75,6 +75,7 @@ extension TypeShape {
         case .integer: return ["type": "integer"]
         case .number: return ["type": "number"]
         case .string: return ["type": "string"]
+        case .formatted(let format): return ["type": "string", "format": .string(format)]
         case .literals(let texts): return ["type": "string", "enum": .array(texts.map(RawJSON.string))]
         case .array(let element): return ["type": "array", "items": element.modelSchema]
         case .map(let value): return ["type": "object", "additionalProperties": value.modelSchema]

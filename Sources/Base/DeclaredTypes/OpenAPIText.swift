@@ -81,7 +81,10 @@ package enum OpenAPIText {
                 ("priority", ["type": "integer"]), ("dedupKey", ["type": "string"]),
             ], required: ["body"])
         let answer = object(
-            [("status", ["type": "string"]), ("response", queue.output.map(schema) ?? [:])], required: [])
+            [
+                ("id", ["type": "integer"]), ("status", ["type": "string"]),
+                ("response", queue.output.map(schema) ?? [:]),
+            ], required: [])
         var send = operation("Send a message to \(queue.name)", of: kind, answer: answer)
         send["requestBody"] = content(body, isRequired: true)
         return ["parameters": key, "post": send]
@@ -155,6 +158,7 @@ package enum OpenAPIText {
         case .integer: ["type": "integer"]
         case .number: ["type": "number"]
         case .string: ["type": "string"]
+        case .formatted(let format): ["type": "string", "format": .string(format)]
         case .literals(let texts): ["enum": .array(texts.map { .string($0) })]
         case .array(let element): ["type": "array", "items": schema(element)]
         case .map(let value): ["type": "object", "additionalProperties": schema(value)]

@@ -120,7 +120,8 @@ package struct TypeProbe {
         ) { (ObjectIdentifier(Value.self), (shape, value)) }
         let entries = [
             entry(.boolean, false), entry(.string, ""), entry(.string, URL(filePath: "/")),
-            entry(.string, UUID()), entry(.string, Data()), entry(.string, Date(timeIntervalSince1970: 0)),
+            entry(.formatted("uuid"), UUID()), entry(.string, Data()),
+            entry(.formatted("date-time"), Date(timeIntervalSince1970: 0)),
             entry(.number, Decimal(0)), entry(.number, 0.0 as Double), entry(.number, 0 as Float),
             entry(.integer, 0 as Int), entry(.integer, 0 as Int8), entry(.integer, 0 as Int16),
             entry(.integer, 0 as Int32), entry(.integer, 0 as Int64), entry(.integer, 0 as UInt),

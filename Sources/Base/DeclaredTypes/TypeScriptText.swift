@@ -37,7 +37,7 @@ package enum TypeScriptText {
         case .unknown: return "unknown"
         case .boolean: return "boolean"
         case .integer, .number: return "number"
-        case .string: return "string"
+        case .string, .formatted: return "string"
         case .literals(let texts): return texts.isEmpty ? "never" : texts.map(text).joined(separator: " | ")
         case .array(let element): return "Array<\(write(element, indent))>"
         case .map(let value): return "Record<string, \(write(value, indent))>"

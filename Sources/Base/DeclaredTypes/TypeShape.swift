@@ -18,6 +18,8 @@ package indirect enum TypeShape: Hashable, Sendable {
     case integer
     case number
     case string
+    /// A string in a JSON Schema format, such as `date-time` or `uuid`.
+    case formatted(String)
     /// One of some texts.
     case literals([String])
     case array(TypeShape)
@@ -32,6 +34,7 @@ package indirect enum TypeShape: Hashable, Sendable {
         switch (self, json) {
         case (.unknown, _), (.optional, .null), (.boolean, .boolean), (.number, .number), (.string, .string):
             true
+        case (.formatted, .string): true
         case (.integer, .number(let value)): value.rounded() == value
         case (.literals(let texts), .string(let text)): texts.contains(text)
         case (.optional(let shape), _): shape.fits(json)

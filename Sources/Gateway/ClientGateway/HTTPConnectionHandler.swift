@@ -264,6 +264,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case .receiving(let current), .answering(let current): exchange = current
         default: exchange = nil
         }
+        let answer = answer.adapted(to: exchange)
         let keepAlive =
             exchange?.keepAlive == true && !closing && !isStopping && !gateway.departure.hasBegun
         let isMidRequest = if case .receiving = phase { true } else { false }

@@ -23,6 +23,8 @@ final class HTTPExchange {
     let lastEventID: String?
     let trace: TraceContext?
     let expectsContinue: Bool
+    /// Whether the request has the method and `Accept` header of a browser's `EventSource`.
+    let isEventSource: Bool
     /// What a client shows to be let in: a header, or `access_token=` in the query, because a browser's event
     /// stream sends no headers.
     let pass: AccessPass
@@ -64,6 +66,7 @@ final class HTTPExchange {
         pass.show(Self.accessToken(head))
         self.pass = pass
         expectsContinue = head.headers.first(name: "expect")?.lowercased() == "100-continue"
+        isEventSource = head.method == .GET && head.headers.first(name: "accept") == "text/event-stream"
         declaredBytes = head.headers.first(name: "content-length").flatMap { Int($0) }
         let type = head.headers.first(name: "content-type")?.lowercased()
         isMultipart = type?.hasPrefix("multipart/") ?? false
@@ -340,6 +343,18 @@ struct HTTPAnswer {
         case .timedOut: body = Array("{\"status\":\"timedOut\"}".utf8)
         case .destroyed: body = Array("{\"destroyed\":true}".utf8)
         }
+    }
+
+    /// `EventSource` gives up after any status but 200, so a temporary error becomes an empty stream that
+    /// tells the browser when to reconnect.
+    func adapted(to exchange: HTTPExchange?) -> HTTPAnswer {
+        guard let exchange, exchange.isEventSource, exchange.raw == nil,
+            status == .serviceUnavailable || status == .tooManyRequests
+        else { return self }
+        let text = Array("retry: \((retryAfterSeconds ?? 1) * 1_000)\n: ".utf8) + body + Array("\n\n".utf8)
+        var answer = HTTPAnswer(status: .ok, body: text)
+        (answer.type, answer.headers) = ("text/event-stream", [("cache-control", "no-store")])
+        return answer
     }
 
     /// Lets a page ask what it wants to ask.

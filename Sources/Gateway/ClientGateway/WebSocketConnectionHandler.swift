@@ -175,6 +175,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
 
     private func perform(_ frame: ClientFrame, bytes: Int) {
         if case .hello(_, _, let token?) = frame, !session.isGreeted { pass.show(token) }
+        if case .renewToken(let id, let token) = frame, session.isGreeted {
+            return append(gateway.access.renew(&pass, with: token, id: id))
+        }
         if case .cancel(let id) = frame { channels.removeValue(forKey: id)?.close() }
         switch session.received(frame, bytes: bytes) {
         case .nothing: break

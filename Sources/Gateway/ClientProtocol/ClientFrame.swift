@@ -41,6 +41,8 @@ public enum ClientFrame: Hashable, Sendable {
     /// there is something, or that time is over. Since version 2.
     case map(id: UInt64, after: UInt64?, waitMillis: UInt64)
     case ping(id: UInt64)
+    /// Replaces the connection's token. It is sent as a `ping` with a `token`, which older nodes ignore.
+    case renewToken(id: UInt64, token: String)
 }
 
 /// The part of a request frame that goes to the node.
@@ -121,7 +123,10 @@ extension ClientFrame {
             return .map(
                 id: try envelope.integer(.id, bytes), after: try envelope.optionalInteger(.after, bytes),
                 waitMillis: try envelope.optionalInteger(.waitMs, bytes) ?? 0)
-        case "ping": return .ping(id: try envelope.integer(.id, bytes))
+        case "ping":
+            let id = try envelope.integer(.id, bytes)
+            return try envelope.optionalString(.token, bytes).map { .renewToken(id: id, token: $0) }
+                ?? .ping(id: id)
         default: throw .unknownType(type)
         }
     }
@@ -163,6 +168,11 @@ extension ClientFrame {
             if waitMillis > 0 { RequestFrame.append("waitMs", waitMillis, to: &bytes) }
             JSONWriter.append(raw: "}", to: &bytes)
         case .ping(let id): Self.append(type: "ping", id: id, to: &bytes)
+        case .renewToken(let id, let token):
+            JSONWriter.appendHead(type: "ping", id: id, to: &bytes)
+            JSONWriter.append(raw: ",\"token\":", to: &bytes)
+            JSONWriter.append(string: token, to: &bytes)
+            JSONWriter.append(raw: "}", to: &bytes)
         }
     }
 

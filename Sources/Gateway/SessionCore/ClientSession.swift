@@ -103,7 +103,7 @@ public struct ClientSession: Sendable {
             }
             mapQuestions.insert(id)
             return .map(id: id, after: after, waitMillis: min(waitMillis, ClientWire.mapWaitMillisMax))
-        case .ping(let id): return .send(.pong(id: id))
+        case .ping(let id), .renewToken(let id, _): return .send(.pong(id: id))
         }
     }
 

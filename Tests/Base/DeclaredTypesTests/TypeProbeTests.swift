@@ -132,7 +132,7 @@ struct TypeProbeTests {
             TypeProbe.shape(of: Order.self)
                 == .object(
                     [
-                        .init(name: "id", shape: .string), .init(name: "status", shape: .string),
+                        .init(name: "id", shape: .formatted("uuid")), .init(name: "status", shape: .string),
                         .init(name: "level", shape: .integer),
                         .init(name: "colour", shape: .literals(["red", "green"])),
                         .init(name: "lines", shape: .array(line)), .init(name: "byName", shape: .map(line)),
@@ -164,7 +164,8 @@ struct TypeProbeTests {
         "Plain types",
         arguments: [
             (TypeProbe.shape(of: Int.self), TypeShape.integer), (TypeProbe.shape(of: Bool.self), .boolean),
-            (TypeProbe.shape(of: Date.self), .string), (TypeProbe.shape(of: Data.self), .string),
+            (TypeProbe.shape(of: Date.self), .formatted("date-time")),
+            (TypeProbe.shape(of: Data.self), .string),
             (TypeProbe.shape(of: URL.self), .string),
             (TypeProbe.shape(of: Grade.self), .literals(["a", "b"])),
             (TypeProbe.shape(of: Empty.self), .object([], isWhole: true)),

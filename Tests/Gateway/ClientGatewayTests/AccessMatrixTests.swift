@@ -7,6 +7,7 @@ import Foundation
 import Logging
 import Synchronization
 import Testing
+import TimeAndChance
 
 private final class Cluster: ClusterAdministration {
     func perform(
@@ -239,6 +240,42 @@ struct AccessMatrixTests {
             let token = try await make(#"{"may":"call","kinds":"counter","keys":"org-1/*"}"#)
             let http = try await running.connect()
             #expect(try await http.ask("GET", "/cluster/map", headers: [Self.bearer(token)]).status == 200)
+        }
+    }
+
+    @Test("A connection outlives its first token only if it renews it in time with an equivalent token")
+    func renewal() async throws {
+        try await Self.with { running, make in
+            let permissions = #"{"may":"call","name":"page","expiresInSeconds":600"#
+            let (first, second) = (try await make(permissions + "}"), try await make(permissions + "}"))
+            let narrower = try await make(permissions + #","keys":"b"}"#)
+            let call = ClientFrame.request(
+                id: 1, RequestFrame(target: counter("a"), operation: .call(action: "count", input: .null)))
+            let (renewing, late) = (
+                try await RawWebSocket(running, greets: false), try await RawWebSocket(running, greets: false)
+            )
+            for (number, socket) in [renewing, late].enumerated() {
+                let session = SessionID(high: 1, low: UInt64(number))
+                try await socket.send(.hello(version: 2, session: session, token: first))
+                _ = try await socket.takeText()
+            }
+            let attempts = [
+                (narrower, "forbidden"), (Self.operatorToken, "forbidden"), ("unknown", "unauthenticated"),
+                (second, "expiresInMs"),
+            ]
+            for (token, expected) in attempts {
+                try await renewing.send(.renewToken(id: 0, token: token))
+                #expect(try await renewing.takeText().contains(expected))
+            }
+            let http = try await running.connect()
+            let id = AccessGrant(
+                digest: AccessToken.digest(of: first), name: "", scopes: [], createdAt: .init(rawValue: 0)
+            ).id
+            _ = try await http.ask("DELETE", "/access/\(id)", headers: [Self.bearer(Self.operatorToken)])
+            try await renewing.send(call)
+            #expect(try await renewing.takeText().contains("output"))
+            try await late.send(.renewToken(id: 0, token: second))
+            #expect(try await late.takeText().contains("unauthenticated"))
         }
     }
 

@@ -38,6 +38,18 @@ private final class EchoingAdministration: ClusterAdministration {
         }
     }
 
+    @Test("An EventSource is told to reconnect while the node is starting")
+    func eventSourceDuringStart() async throws {
+        try await Self.with { http, service, _ in
+            service.wait(for: .startingInCluster)
+            let path = "/actors/counter/a/events/changed"
+            let answer = try await http.ask("GET", path, headers: ["Accept: text/event-stream"])
+            #expect(answer.status == 200 && answer.headers["content-type"] == "text/event-stream")
+            #expect(answer.body.hasPrefix("retry: 1000\n: {"))
+            #expect(try await http.ask("GET", path).status == 503)
+        }
+    }
+
     @Test("Every command has its route, its method and its body")
     func routes() async throws {
         try await Self.with { http, _, cluster in
