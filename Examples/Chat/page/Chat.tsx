@@ -66,7 +66,6 @@ const toolStates: Record<ToolPart["state"], string> = {
   "input-streaming": "preparing…",
   "input-available": "running…",
   "approval-requested": "needs your approval",
-  "approval-responded": "running…",
   "output-available": "done",
   "output-error": "failed",
   "output-denied": "rejected",

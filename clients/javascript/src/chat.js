@@ -35,8 +35,6 @@ export class Chat {
   /** The cursor of the page before the oldest loaded exchange. @type {number | undefined} */
   #before
   #isLoaded = false
-  /** Approvals that this client has answered. @type {Map<string, boolean>} */
-  #decisions = new Map()
   /** Why the transcript could not be read. @type {Error | undefined} */
   #readError
   /** Why the last command failed. @type {Error | undefined} */
@@ -110,9 +108,6 @@ export class Chat {
   approve = async (id, approved, reason) => {
     if (typeof approved !== "boolean") throw new TypeError("approved must be true or false")
     await this.#command("approve", { id, approved, reason })
-    // The stream reports nothing until the tool has a result, which can take days.
-    this.#decisions.set(id, approved)
-    this.#publish()
   }
 
   /** Prepends the previous page of the transcript. @returns {Promise<void>} */
@@ -260,21 +255,10 @@ export class Chat {
 
   #publish() {
     const messages = this.#exchanges.flatMap(({ prompt, answer }) =>
-      answer && answer.metadata?.status !== "queued" ? [prompt, this.#withDecisions(answer)] : [prompt])
+      answer && answer.metadata?.status !== "queued" ? [prompt, answer] : [prompt])
     const error = this.#readError ?? this.#commandError
     this.state = { messages, status: this.#status(), error, hasOlder: this.#before !== undefined }
     for (const listener of [...this.#listeners]) tell(listener)
-  }
-
-  /** @param {ChatMessage} message @returns {ChatMessage} */
-  #withDecisions(message) {
-    const isDecided = part => part.state === "approval-requested" && this.#decisions.has(part.approval.id)
-    if (!message.parts.some(isDecided)) return message
-    const parts = message.parts.map((/** @type {any} */ part) => !isDecided(part) ? part : {
-      ...part, state: "approval-responded",
-      approval: { ...part.approval, approved: this.#decisions.get(part.approval.id) },
-    })
-    return { ...message, parts }
   }
 
   /** @returns {ChatState["status"]} */
@@ -283,7 +267,7 @@ export class Chat {
     const current = this.#exchanges.find(isUnfinished)
     if (!current) return this.#isLoaded ? "ready" : "loading"
     if (!current.answer || current.answer.metadata?.status === "queued") return "submitted"
-    const { parts } = this.#withDecisions(current.answer)
+    const { parts } = current.answer
     return parts.some(part => "state" in part && part.state === "approval-requested") ? "approval"
       : "streaming"
   }

@@ -192,8 +192,8 @@ export interface ToolPart {
   /** `tool-` followed by the tool's name. */
   type: `tool-${string}`
   toolCallId: string
-  state: "input-streaming" | "input-available" | "approval-requested" | "approval-responded"
-    | "output-available" | "output-error" | "output-denied"
+  state: "input-streaming" | "input-available" | "approval-requested" | "output-available"
+    | "output-error" | "output-denied"
   input?: any
   output?: any
   errorText?: string

@@ -5,7 +5,7 @@ import { count, several } from "./words.js"
 
 const toolStates = {
   "input-streaming": ["running", "receiving arguments"], "input-available": ["running", "running"],
-  "approval-requested": ["retrying", "needs approval"], "approval-responded": ["running", "decided"],
+  "approval-requested": ["retrying", "needs approval"],
   "output-available": ["ended", "completed"], "output-error": ["failed", "failed"],
   "output-denied": ["cancelled", "rejected"],
 }

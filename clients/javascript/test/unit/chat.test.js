@@ -89,7 +89,8 @@ test("a tool call goes through approval to its result", async () => {
   await assert.rejects(node.chat.approve("c"), TypeError)
   node.chat.approve("c", true)
   assert.deepEqual((await node.reply("approve")).input, { id: "c", approved: true })
-  assert.deepEqual([node.chat.state.status, tools()[0].state], ["streaming", "approval-responded"])
+  await node.chunks(stream, { type: "tool-input-available", ...call, input: { cents: 5 } })
+  assert.deepEqual([node.chat.state.status, tools()[0].state], ["streaming", "input-available"])
   await node.chunks(stream, { type: "tool-output-available", toolCallId: "c", output: "done" })
   assert.deepEqual(tools().map(({ type, state, input, output }) => [type, state, input, output]),
     [["tool-refund", "output-available", { cents: 5 }, "done"]])
