@@ -10,7 +10,8 @@ import { count, several } from "./words.js"
 const width = 4
 
 /**
- * Confirms a command for many actors, applies it, and shows the progress.
+ * Confirms a command for many actors, applies it, and shows the progress. At the end, the window receives
+ * the event `bulk-finished`.
  * @param {string} name of the command
  * @param {any[]} rows descriptions of the actors
  * @param {(actor: any) => boolean} isSelected checks an actor's current description before the command
@@ -49,6 +50,7 @@ export function openBulk(name, rows, isSelected, isComplete) {
     await Promise.all(Array.from({ length: width }, work))
     phase = "over"
     dialog.draw()
+    dispatchEvent(new Event("bulk-finished"))
   }
 
   const field = (part, label) => h("label", label, h("input", {

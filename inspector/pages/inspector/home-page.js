@@ -42,8 +42,15 @@ export class HomePage extends View {
     document.title = "Apus"
     this.tick()
     const changed = () => this.update()
-    this.#problemScan = new Scan({ statuses: problemStatuses, limit: problemRunsMax }, changed)
-    this.#startList(this.query, pageSize)
+    // New scans run at full speed, so the effect of a bulk command appears at once.
+    const startScans = () => {
+      this.#problemScan?.stop()
+      this.#problemScan = new Scan({ statuses: problemStatuses, limit: problemRunsMax }, changed)
+      this.#startList(this.query, pageSize)
+    }
+    startScans()
+    addEventListener("bulk-finished", startScans)
+    this.tie(() => removeEventListener("bulk-finished", startScans))
     this.tie(() => [this.#problemScan, this.#list].forEach(scan => scan.stop()))
     this.tie(followHealth(outage => {
       this.#outage = outage
