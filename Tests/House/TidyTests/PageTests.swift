@@ -39,8 +39,10 @@ struct PageTests {
         let sources = try Self.sources.get()
         let page = try #require(sources.first { $0.path == "docs/internals/architecture.md" })
         let ways = Waypoints(page: page)
-        #expect(ways.count == 5, "a request, a step, a failover, a message to another actor, and a database")
-        for breach in ways.breaches(among: sources) { Issue.record("\(breach)") }
+        #expect(ways.count >= 5, "a request, a step, a failover, a message to another actor, and a database")
+        for page in sources where page.path.hasSuffix(".md") && page.text.contains(".swift: ") {
+            for breach in Waypoints(page: page).breaches(among: sources) { Issue.record("\(breach)") }
+        }
     }
 
     // MARK: Each check finds what it looks for

@@ -1,0 +1,58 @@
+import Testing
+
+@Suite("Types stay small")
+struct TypeSizeTests {
+    private func sizes(_ texts: String..., module: String = "ActorHost") -> TypeSizes {
+        TypeSizes(texts.map { SourceText(path: "Sources/Actors/\(module)/Sample.swift", text: $0) })
+    }
+
+    private func declaration(_ head: String, lines: Int, of line: String = "// comment") -> String {
+        "\(head) {\n" + String(repeating: "    \(line)\n", count: lines - 2) + "}\n"
+    }
+
+    @Test func noTypeExceedsItsLimits() throws {
+        let types = TypeSizes(try Repository.sources())
+        for name in TypeSizes.coordinators { #expect(types.sizes[name] != nil, "\(name) was renamed") }
+        for breach in types.breaches { Issue.record("\(breach)") }
+    }
+
+    @Test func extensionsCountTowardTheirType() {
+        let main = declaration("public final class Big<Value>: Base", lines: 700)
+        let other = declaration("extension Big.Nested", lines: 900)
+        #expect(sizes(main, declaration("extension Big: Sendable", lines: 700) + other).breaches.isEmpty)
+        #expect(sizes(main, declaration("extension Big", lines: 701)).breaches.count == 1)
+    }
+
+    @Test func coordinatorsHaveLowerLimits() {
+        #expect(sizes(declaration("class Shard", lines: 900)).breaches.isEmpty)
+        #expect(sizes(declaration("class Shard", lines: 901)).breaches.count == 1)
+        #expect(sizes(declaration("class Shard", lines: 901), module: "Other").breaches.isEmpty)
+        #expect(sizes(declaration("class Shard", lines: 22, of: "var a = 1")).breaches.isEmpty)
+        #expect(sizes(declaration("class Shard", lines: 23, of: "var a = 1")).breaches.count == 1)
+    }
+
+    @Test func onlyStoredInstancePropertiesAreCounted() {
+        let text = """
+            final class Sample:
+                Sendable
+            {
+                let a: Int
+                private(set) var b: () -> Void = { print("}") }
+                var c = 0 { didSet { print(c) } }
+                var d: Int {
+                    willSet { print(d) }
+                }
+                var computed: Int { a }
+                static let shared = 1
+                struct Nested { var e = 1 }
+                func f() {
+                    let local = 1
+                }
+            }
+            func outside(_ actor: Sample) {}
+            """
+        let size = sizes(text).sizes["ActorHost.Sample"]
+        #expect(size?.storedProperties == 4)
+        #expect(size?.lines == 16)
+    }
+}
