@@ -164,7 +164,7 @@ extension ActionContext where Definition: ChatAgent {
                 let use = try turn.toolUse(approval.id).use
                 guard use.isApproved == approval.approved || definition.mayDecide(on: use, caller: caller)
                 else {
-                    throw ActorError("forbidden", "you may not approve or deny \(use.name)", group: "access")
+                    throw ActorError(.forbidden, "you may not approve or deny \(use.name)")
                 }
                 try turn.decide(approval)
             }

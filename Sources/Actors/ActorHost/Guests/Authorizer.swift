@@ -222,6 +222,6 @@ package final class Authorizer: Sendable {
 
     private var failure: ActorError {
         ActorError(
-            "forbidden", "`authorize` of \(kind) failed; see the node's log for details", group: "access")
+            .forbidden, "`authorize` of \(kind) failed; see the node's log for details")
     }
 }

@@ -40,11 +40,11 @@ struct RunCommands {
         case .nothingToDo(let reason): return reason
         case .notNow(let step):
             throw ActorError(
-                "not_pausable",
+                .notPausable,
                 """
                 step "\(step)" is in progress and cannot be retried; repeat the command after the step \
                 finishes
-                """, group: "actor")
+                """)
         case .impossible(let reason): throw .notRecoverable(reason)
         }
     }
@@ -302,9 +302,9 @@ struct RunReset {
 }
 
 extension ActorError {
-    static let runEnded = ActorError("run_ended", "the run that reads this queue has ended", group: "actor")
+    static let runEnded = ActorError(.runEnded, "the run that reads this queue has ended")
 
     fileprivate static func notRecoverable(_ reason: String) -> ActorError {
-        ActorError("not_recoverable", reason, group: "actor")
+        ActorError(.notRecoverable, reason)
     }
 }

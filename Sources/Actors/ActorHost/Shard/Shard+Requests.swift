@@ -191,11 +191,11 @@ extension RunRecord {
         if status == .completed { return .success(.output(output.map { Payload($0) } ?? .null)) }
         if status == .destroyed { return .failure(.destroyed(address)) }
         guard let failure, status == .failed else {
-            return .failure(ActorError("run_cancelled", "the run was cancelled", group: "actor"))
+            return .failure(ActorError(.runCancelled, "the run was cancelled"))
         }
         return .failure(
             ActorError(
-                "run_failed", "\(failure.type): \(failure.message)", group: "actor",
+                .runFailed, "\(failure.type): \(failure.message)",
                 metadata: ["type": failure.type]))
     }
 }
