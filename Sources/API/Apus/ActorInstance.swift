@@ -101,6 +101,7 @@ package enum RegistryReader {
             let kind = kind(definition, named: label)
             guard returnsNothingOrCodable(definition) else { throw RunOutputUnfit(kind: label) }
             try checkDeadLetters(of: kind)
+            try AuthorizeUnfit.check(definition, kind: label)
             if let event = kind.events.first(where: { $0.hasPrefix("@") }) {
                 throw EventNameReserved(kind: kind.name, event: event)
             }
