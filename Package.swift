@@ -468,7 +468,8 @@ let package = Package(
             [
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
-                "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy", logging,
+                "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy",
+                "PythonPrograms", logging,
                 arguments,
             ] + nio),
         tests(
