@@ -35,7 +35,7 @@ async def check(client: Client, key: str) -> None:
     for _ in range(2):
         assert await call("tally_add", input=3, idempotencyKey="once") == {"output": 3}
     assert await call("tally_count", key=[key]) == {"output": 3}
-    assert await call(next(name for name in tools if "hlen" in name)) == {"output": 3}
+    assert await call(next(name for name in tools if "countUnder" in name)) == {"output": 3}
     assert "the amount is negative" in await error("tally_add", input=-1)
     assert "validation_error" in await error("tally_add", input="three")
     assert "forbidden" in await error("tally_count", key="secret")

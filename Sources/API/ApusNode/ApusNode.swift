@@ -58,6 +58,7 @@ public enum ApusNode {
         try command.threads.apply(to: &configuration)
         configuration.formatVersion = try command.upgrades.formatVersion
         configuration.gateway.origins = try command.origins
+        configuration.mcpKinds = command.mcp
         configuration.gateway.servesInspector = !command.noInspector
         configuration.gateway.secure = try command.secure.listener
         configuration.gateway.access = try command.access.policy

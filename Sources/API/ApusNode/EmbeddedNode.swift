@@ -24,6 +24,8 @@ extension ApusNode {
         public var isOpen = false
         /// Whether the inspector is at `/`.
         public var servesInspector = true
+        /// The kinds whose operations are MCP tools at `/mcp`; `*` selects all.
+        public var mcpKinds: [String] = []
         /// The time that `stop` waits for pending requests.
         public var stopTimeout: Duration = .seconds(10)
         /// Whether a trap in an actor's code fails only that actor, instead of crashing the process.
@@ -68,6 +70,7 @@ extension ApusNode {
         node.settings.tunesAllocator = false
         node.gateway.access.isOpen = configuration.isOpen
         if let token = configuration.operatorToken { try node.gateway.access.require(operatorToken: token) }
+        node.mcpKinds = configuration.mcpKinds
         node.gateway.servesInspector = configuration.servesInspector
         node.gateway.origins = try BrowserOrigins(allowing: configuration.allowedOrigins)
         let (failures, failure) = AsyncStream<any Error>.makeStream(bufferingPolicy: .bufferingOldest(1))

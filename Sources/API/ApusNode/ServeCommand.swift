@@ -70,6 +70,14 @@ struct ServeCommand: ParsableCommand {
     var pause: [String] = Self.environment("APUS_PAUSE")?.split(separator: " ").map(String.init) ?? []
 
     @Option(
+        help: ArgumentHelp(
+            """
+            Serve the actions, queues and runs of this kind as MCP tools at /mcp. Repeat for several kinds, \
+            or pass * for all. Environment: APUS_MCP (space-separated).
+            """, valueName: "kind"))
+    var mcp: [String] = Self.environment("APUS_MCP")?.split(separator: " ").map(String.init) ?? []
+
+    @Option(
         name: .customLong("log"),
         help: ArgumentHelp(
             "The log level: trace, debug, info, notice, warning, error or critical. Environment: APUS_LOG.",

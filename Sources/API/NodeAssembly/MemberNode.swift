@@ -84,6 +84,7 @@ public final class MemberNode: Sendable {
     ) async throws -> MemberNode {
         let kinds = try RegistryReader.kinds(of: registry)
         for slip in kinds.flatMap(\.slips) { logger.warning("\(slip)") }
+        let configuration = try await configuration.servingTools(of: kinds, in: registry)
         let directory = try MemberDirectory.open(configuration.dataDirectory)
         let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)
         func profile(_ port: Int) -> MeshAddress {

@@ -22,6 +22,8 @@ public struct NodeConfiguration: Sendable {
     /// The newest format version that the data is raised to automatically. Set an older version to keep the
     /// option of rolling back to the release that supports it.
     public var formatVersion = FormatVersion.current
+    /// The kinds whose operations are MCP tools at `/mcp`; `*` selects all.
+    public var mcpKinds: [String] = []
     /// The clock of actors and their timers. Tests replace it to control time.
     package var clock: any HostClock = SystemClock()
 
@@ -41,6 +43,12 @@ public struct NodeConfiguration: Sendable {
 }
 
 extension NodeConfiguration {
+    func servingTools(of kinds: [any ActorKindDefinition], in registry: some Registry) async throws -> Self {
+        var configuration = self
+        configuration.gateway.mcp = try await MCPCatalogue.server(for: mcpKinds, of: kinds, in: registry)
+        return configuration
+    }
+
     /// The gateway of a node that tells of its program, and keeps what operators do with its data.
     func clientGateway(_ kinds: [any ActorKindDefinition], _ logger: Logger) -> GatewayConfiguration {
         var gateway = gateway.telling(of: kinds)
@@ -93,6 +101,7 @@ public final class Node: Sendable {
     ) async throws -> Node {
         let kinds = try RegistryReader.kinds(of: registry)
         for slip in kinds.flatMap(\.slips) { logger.warning("\(slip)") }
+        let configuration = try await configuration.servingTools(of: kinds, in: registry)
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
         storage.polls = configuration.settings.polls
         storage.formatVersion = configuration.formatVersion

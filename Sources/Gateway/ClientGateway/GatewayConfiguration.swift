@@ -35,6 +35,8 @@ public struct GatewayConfiguration: Sendable {
     public var servesInspector = true
     /// By their paths, which begin with `/api/`.
     package var documents: [String: GatewayDocument] = [:]
+    /// The tools at `/mcp`; nil if the path is disabled.
+    package var mcp: MCPServer?
     /// A second port, for clients that want TLS.
     public var secure: SecureListener?
     /// The name that `welcome` tells clients; for people and logs.

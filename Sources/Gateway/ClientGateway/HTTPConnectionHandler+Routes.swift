@@ -81,6 +81,39 @@ extension HTTPConnectionHandler {
                 try await gateway.list(kind: kind, after: after, limit: limit, filter)
             }
         case .success(.steerMany): steerMany(exchange)
+        case .success(.mcp): do { try serveMCP(exchange) } catch { answer(HTTPAnswer(error)) }
+        }
+    }
+
+    private func serveMCP(_ exchange: HTTPExchange) throws(ActorError) {
+        guard let server = gateway.configuration.mcp else {
+            throw ActorError(.routeNotFound, "MCP is disabled; start the node with --mcp KIND")
+        }
+        let caller = try gateway.access.caller(exchange.pass)
+        if !caller.scopes.contains(.call) { try gateway.access.admit(exchange.pass, for: .call) }
+        let outcome: MCPServer.Outcome
+        do {
+            let body = try exchange.payload(field: "body") ?? .null
+            outcome = server.handle(body, exchange.mcpHeaders) { caller.covers(kind: $0.name) }
+        } catch { outcome = .response(MCPCall().failure(.parseError, error.message)) }
+        switch outcome {
+        case .response(let response):
+            // Counts toward the rate limit, as `submit` does for a tool call.
+            try gateway.access.admit(exchange.pass, for: [])
+            answer(response)
+        case .call(let call, var request, let timeout):
+            exchange.mcpCall = call
+            if request.identity == nil, request.operation.traits.repetition != .readOnly {
+                request.identity = try exchange.identity
+            }
+            submit(request, exchange)
+            guard let timeout else { return }
+            context?.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
+                [weak self, weak exchange] in
+                guard let self, let exchange, isAnswering(exchange) else { return }
+                exchange.abandon(at: gateway.service)
+                answer(HTTPAnswer(ActorReply.timedOut))
+            }
         }
     }
 

@@ -142,25 +142,31 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     func submit(_ exchange: HTTPExchange, _ address: ActorAddress, _ verb: HTTPRoute.Verb) {
-        let request: ActorRequest
-        do throws(ActorError) {
-            request = try exchange.actorRequest(address, verb)
-        } catch { return answer(HTTPAnswer(error)) }
+        do { submit(try exchange.actorRequest(address, verb), exchange) } catch { answer(HTTPAnswer(error)) }
+    }
+
+    func isAnswering(_ exchange: HTTPExchange) -> Bool {
+        if case .answering(let current) = phase { current === exchange } else { false }
+    }
+
+    func submit(_ request: ActorRequest, _ exchange: HTTPExchange) {
         switch request.operation {
         case .request, .awaitRun: exchange.waits = true
         default: break
         }
         let isAsked = gateway.access.askKind(
-            of: address, about: .init(request.operation), http: .init(request.operation), exchange.pass,
+            of: request.target, about: .init(request.operation), http: .init(request.operation),
+            exchange.pass,
             reply: inbox.verdictHandler(for: self) { self.submit(request, exchange, $0) })
         if !isAsked { submit(request, exchange, .notAsked) }
     }
 
     private func submit(_ request: ActorRequest, _ exchange: HTTPExchange, _ verdict: KindVerdict) {
+        guard isAnswering(exchange) else { return }
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let number = exchange.number
         var request = request
-        request.context = RequestContext(trace: exchange.trace)
+        request.context = RequestContext(trace: request.context?.trace ?? exchange.trace)
         if request.operation.mayStream {
             let position = exchange.streamPosition
             exchange.channel = ReplyChannel(StreamStart(position: position)) { [inbox] part in
@@ -264,7 +270,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case .receiving(let current), .answering(let current): exchange = current
         default: exchange = nil
         }
-        let answer = answer.adapted(to: exchange)
+        let answer = exchange?.mcpCall?.result(from: answer) ?? answer.adapted(to: exchange)
         let keepAlive =
             exchange?.keepAlive == true && !closing && !isStopping && !gateway.departure.hasBegun
         let isMidRequest = if case .receiving = phase { true } else { false }

@@ -36,6 +36,10 @@ final class HTTPExchange {
     private let isMultipart: Bool
     /// nil unless the request is for `onRequest`.
     private(set) var raw: RawExchange?
+    /// Empty unless the request is for `/mcp`.
+    private(set) var mcpHeaders = HTTPHeaders()
+    /// The tool call to which the next response belongs.
+    var mcpCall: MCPCall?
     var keepAlive: Bool
     var isHTTP10: Bool
     var body = ByteBuffer()
@@ -84,6 +88,7 @@ final class HTTPExchange {
             case .actor(_, .request):
                 bodyBytesMax = configuration.inputBytesMax
                 raw = RawExchange(head: head, hidesToken: configuration.access.operatorDigest != nil)
+            case .mcp: (bodyBytesMax, mcpHeaders) = (configuration.inputBytesMax, head.headers)
             case .cluster: bodyBytesMax = min(configuration.bodyBytesMax, Self.clusterBodyBytesMax)
             default: bodyBytesMax = configuration.bodyBytesMax
             }
@@ -371,7 +376,7 @@ struct HTTPAnswer {
         headers.add(
             name: "access-control-allow-headers",
             value: "Authorization, Content-Type, Idempotency-Key, Last-Event-ID, X-Request-Id, X-Time-Left-Ms"
-                + ", Traceparent, Tracestate"
+                + ", Traceparent, Tracestate, MCP-Protocol-Version, Mcp-Method, Mcp-Name"
         )
         headers.add(name: "access-control-allow-private-network", value: "true")
         headers.add(name: "access-control-max-age", value: "600")

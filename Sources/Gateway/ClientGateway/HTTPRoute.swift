@@ -40,6 +40,8 @@ package enum HTTPRoute: Hashable {
     case document(String)
     /// The WebSocket path, asked without a (valid) upgrade.
     case connect
+    /// The Model Context Protocol.
+    case mcp
 
     /// A request line that names nothing.
     package struct Refusal: Error, Hashable {
@@ -65,6 +67,9 @@ package enum HTTPRoute: Hashable {
         case ("status", 1): self = try Self.readOnly(.status, method)
         case ("metrics", 1): self = try Self.readOnly(.metrics, method)
         case ("connect", 1): self = try Self.readOnly(.connect, method)
+        case ("mcp", 1):
+            guard method == "POST" else { throw Self.notAllowed(method, ["POST"]) }
+            self = .mcp
         case ("api", 2): self = try Self.readOnly(.document("/" + segments.joined(separator: "/")), method)
         case ("actors", 1) where method == "POST" && parts.count > 1:
             self = try Self.steeringOfMany(query: parts[1])

@@ -34,6 +34,8 @@ struct AccessMatrixTests {
     ) async throws {
         var configuration = GatewayConfiguration()
         configuration.access.callerRate = rate
+        let tool = MCPTool(kind: try ActorKind("counter"), .action("count", isQuery: false))
+        configuration.mcp = MCPServer(tools: [tool], version: "1")
         if isClosed { try configuration.access.require(operatorToken: operatorToken) }
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent("apus-\(UUID())").path
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
@@ -89,7 +91,13 @@ struct AccessMatrixTests {
         ("POST", "/cluster/down", "{}", ["cluster"]), ("POST", "/cluster/tokens", "{}", ["cluster"]),
         ("GET", "/access", nil, ["cluster"]), ("POST", "/access", "{}", ["cluster"]),
         ("DELETE", "/access/nobody", nil, ["cluster"]),
+        ("POST", "/mcp", #"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#, ["call", "operate"]),
+        ("POST", "/mcp", toolCall, ["call", "operate"]),
     ]
+
+    private static let toolCall =
+        #"{"jsonrpc":"2.0","id":1,"method":"tools/call","#
+        + #""params":{"name":"counter_count","arguments":{"key":"a"}}}"#
 
     @Test("Each route opens to its scopes, whether the token comes in a header or in the query")
     func http() async throws {

@@ -1,10 +1,13 @@
 import Apus
+import NIOHTTP1
+import OperatorCommands
 
 /// Synchronous and asynchronous actions. A successful action takes effect once, a failed one not at all.
 struct Actions: Feature {
     enum Operation: Codable {
         case append(Int)
         case appendAsync(Int)
+        case appendAsTool(Int)
         case appendAndThrow(Int)
         /// Grows the state past the size from which the host stores edits in place of whole values.
         case pad(bytes: Int)
@@ -15,7 +18,8 @@ struct Actions: Feature {
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let (id, bytes) = (dice.id(), dice.pick([0, 4_000, 9_000]))
         return dice.pick([
-            .append(id), .append(id), .appendAsync(id), .appendAndThrow(id), .pad(bytes: bytes),
+            .append(id), .append(id), .appendAsTool(id), .appendAsync(id), .appendAndThrow(id),
+            .pad(bytes: bytes),
         ])
     }
 
@@ -25,6 +29,16 @@ struct Actions: Feature {
             if try await actor.call(Self.self, operation) { expected.append(id) }
         case .appendAsync(let id):
             if try await actor.call(Self.self, operation, action: "performAsync") { expected.append(id) }
+        case .appendAsTool(let id):
+            guard actor.acceptsActions || actor.isParked else { return }
+            let arguments = #"{"key":"\#(actor.key)","input":\#(try Call(Self.self, operation).json)}"#
+            let parameters = #"{"name":"subject_perform","arguments":\#(arguments)}"#
+            let response = try await actor.world.send(
+                .POST, "/mcp", #"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":\#(parameters)}"#)
+            try verify(
+                response.body["result"]?["isError"]?.description == "\(actor.isParked)",
+                "an MCP tool runs unless its actor is parked", "\(response)")
+            if !actor.isParked { expected.append(id) }
         case .appendAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
         case .pad: _ = try await actor.call(Self.self, operation)
         }
@@ -38,7 +52,7 @@ struct Actions: Feature {
 
     static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
-        case .append(let id), .appendAsync(let id): turn.append(id, to: name)
+        case .append(let id), .appendAsync(let id), .appendAsTool(let id): turn.append(id, to: name)
         case .appendAndThrow(let id):
             turn.append(id, to: name)
             throw ActorError("expected", "the action fails on purpose")

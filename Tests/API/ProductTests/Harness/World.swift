@@ -98,7 +98,9 @@ final class World {
         token: String = Deployment.operatorToken
     ) async throws -> Response {
         let headers = [("Idempotency-Key", idempotencyKey ?? UUID().uuidString)]
-        if path.hasPrefix("/actors/") || path.hasPrefix("/v2/"), let delay = crashDelay.take() {
+        if path.hasPrefix("/actors/") || path.hasPrefix("/v2/") || path == "/mcp",
+            let delay = crashDelay.take()
+        {
             let caller = nextCaller(token)
             let attempt = Task {
                 try? await caller.send(method, path, headers: headers, body: Array(body.utf8))
