@@ -8,6 +8,8 @@ LAYOUT ?= three
 BACKUPS ?= backups
 LAST_RELEASE ?= 36ae3b2
 PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting
+# These modules are newer than LAST_RELEASE, so `api-check` has no baseline for them.
+NEW_MODULES = ApusAgents ApusModels ApusProviders
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Identifiers|Linearizability|MeshProtocol|ReplicationRounds|Tidy|TimeAndChance)Tests\.
 # Debug information makes the build of all tests much slower. A separate folder keeps `swift build` incremental.
@@ -76,7 +78,7 @@ api-check: deps ## Fail if the public API breaks programs written for LAST_RELEA
 
 docs: deps ## Build the API reference in .build/docs
 	APUS_DOCS=1 swift package --allow-writing-to-directory .build/docs generate-documentation \
-		$(addprefix --target ,$(PUBLIC_MODULES)) --enable-experimental-combined-documentation \
+		$(addprefix --target ,$(PUBLIC_MODULES) $(NEW_MODULES)) --enable-experimental-combined-documentation \
 		--warnings-as-errors --output-path .build/docs
 
 lint: ## Report style violations without changing files

@@ -2,7 +2,7 @@
 enum Features {
     static let all: [any Feature.Type] = [
         Upgrades.self, Actions.self, StreamedReplies.self, Migrations.self, Databases.self, Schedules.self,
-        Queues.self,
+        Queues.self, Agents.self,
         IdempotencyKeys.self, Orders.self, Approvals.self,
         ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Time.self, Hibernation.self,
         Crashes.self, Deployments.self, ActionLimits.self, RunLimits.self,
