@@ -295,7 +295,7 @@ let package = Package(
             "OperatorCommands", in: "Tools",
             [
                 "ApusClient", "HTTPCalls", "ClientProtocol", "SQLValues", "SQLiteDriver", "PartitionStore",
-                "DurableFiles", "WorkflowCore", "AccessCore", arguments,
+                "DurableFiles", "WorkflowCore", "AccessCore", "DeclaredTypes", arguments,
             ] + nio),
         program(
             "LoadVerifier", in: "Tools",

@@ -9,7 +9,7 @@ import Foundation
 /// The requests that the kinds of a program take, as OpenAPI 3.1 has them.
 package enum OpenAPIText {
     package static func write(_ kinds: [DeclaredKind]) -> [UInt8] {
-        var paths: [String: JSON] = [:]
+        var paths: [String: JSONValue] = [:]
         for kind in kinds {
             let actor = "/actors/\(kind.name)/{key}"
             paths[actor] = own(kind)
@@ -23,7 +23,7 @@ package enum OpenAPIText {
                 paths["\(actor)/events/\(ActorKey.percentEncoded(event.name))"] = follow(event, of: kind)
             }
         }
-        let document: JSON = [
+        let document: JSONValue = [
             "openapi": "3.1.0", "info": ["title": "Actors", "version": "1"], "paths": .object(paths),
             "components": ["schemas": ["Error": error]],
         ]
@@ -42,15 +42,15 @@ package enum OpenAPIText {
 
     // MARK: Requests
 
-    private static let key: JSON = [
+    private static let key: JSONValue = [
         [
             "name": "key", "in": "path", "required": true, "schema": ["type": "string"],
             "description": "The parts of the actor's key, percent-encoded and separated by /",
         ]
     ]
 
-    private static func own(_ kind: DeclaredKind) -> JSON {
-        let actor: JSON = object([
+    private static func own(_ kind: DeclaredKind) -> JSONValue {
+        let actor: JSONValue = object([
             ("kind", ["const": .string(kind.name)]), ("key", ["type": "array", "items": ["type": "string"]]),
             ("state", schema(kind.state)),
         ])
@@ -65,7 +65,7 @@ package enum OpenAPIText {
         ]
     }
 
-    private static func call(_ action: DeclaredKind.Member, of kind: DeclaredKind) -> JSON {
+    private static func call(_ action: DeclaredKind.Member, of kind: DeclaredKind) -> JSONValue {
         let output = object([("output", action.output.map(schema) ?? ["type": "null"])])
         var call = operation("Call \(action.name)", of: kind, answer: output)
         if action.isStream { call["responses", "200"] = eventStream(action.output.map(schema) ?? [:]) }
@@ -73,7 +73,7 @@ package enum OpenAPIText {
         return ["parameters": key, "post": call]
     }
 
-    private static func send(_ queue: DeclaredKind.Member, of kind: DeclaredKind) -> JSON {
+    private static func send(_ queue: DeclaredKind.Member, of kind: DeclaredKind) -> JSONValue {
         let body = object(
             [
                 ("body", queue.input.map(schema) ?? [:]), ("wait", ["type": "boolean"]),
@@ -90,20 +90,20 @@ package enum OpenAPIText {
         return ["parameters": key, "post": send]
     }
 
-    private static func follow(_ event: DeclaredKind.Event, of kind: DeclaredKind) -> JSON {
+    private static func follow(_ event: DeclaredKind.Event, of kind: DeclaredKind) -> JSONValue {
         var follow = operation("Subscribe to \(event.name)", of: kind, answer: [:])
         follow["responses", "200"] = eventStream(schema(event.payload))
         return ["parameters": key, "get": follow]
     }
 
-    private static func eventStream(_ schema: JSON) -> JSON {
+    private static func eventStream(_ schema: JSONValue) -> JSONValue {
         [
             "description": "A stream of server-sent events",
             "content": ["text/event-stream": ["schema": schema]],
         ]
     }
 
-    private static func operation(_ summary: String, of kind: DeclaredKind, answer: JSON) -> JSON {
+    private static func operation(_ summary: String, of kind: DeclaredKind, answer: JSONValue) -> JSONValue {
         [
             "summary": .string(summary), "tags": [.string(kind.name)],
             "responses": [
@@ -114,11 +114,11 @@ package enum OpenAPIText {
         ]
     }
 
-    private static func answer(_ description: String, _ schema: JSON) -> JSON {
+    private static func answer(_ description: String, _ schema: JSONValue) -> JSONValue {
         ["description": .string(description), "content": ["application/json": ["schema": schema]]]
     }
 
-    private static func content(_ schema: JSON, isRequired: Bool = false) -> JSON {
+    private static func content(_ schema: JSONValue, isRequired: Bool = false) -> JSONValue {
         ["required": .boolean(isRequired), "content": ["application/json": ["schema": schema]]]
     }
 
@@ -135,14 +135,14 @@ package enum OpenAPIText {
     ])
 
     /// - Parameter required: all if absent.
-    private static func object(_ members: [(String, JSON)], required: [String]? = nil) -> JSON {
+    private static func object(_ members: [(String, JSONValue)], required: [String]? = nil) -> JSONValue {
         [
             "type": "object", "properties": .object(Dictionary(members, uniquingKeysWith: { $1 })),
             "required": .array((required ?? members.map(\.0)).map { .string($0) }),
         ]
     }
 
-    private static func object(_ fields: [TypeShape.Field], isWhole: Bool) -> JSON {
+    private static func object(_ fields: [TypeShape.Field], isWhole: Bool) -> JSONValue {
         var found = object(
             fields.map { ($0.name, schema($0.isOptional ? .optional($0.shape) : $0.shape)) },
             required: fields.filter { !$0.isOptional }.map(\.name))
@@ -151,7 +151,7 @@ package enum OpenAPIText {
         return found
     }
 
-    private static func schema(_ shape: TypeShape) -> JSON {
+    private static func schema(_ shape: TypeShape) -> JSONValue {
         switch shape {
         case .unknown: [:]
         case .boolean: ["type": "boolean"]
@@ -169,18 +169,8 @@ package enum OpenAPIText {
     }
 }
 
-extension JSON {
-    /// A member of an object.
-    fileprivate subscript(name: String) -> JSON? {
-        get { if case .object(let members) = self { members[name] } else { nil } }
-        set {
-            guard case .object(var members) = self else { return }
-            members[name] = newValue
-            self = .object(members)
-        }
-    }
-
-    fileprivate subscript(outer: String, inner: String) -> JSON? {
+extension JSONValue {
+    fileprivate subscript(outer: String, inner: String) -> JSONValue? {
         get { self[outer]?[inner] }
         set { self[outer]?[inner] = newValue }
     }

@@ -30,7 +30,7 @@ package struct TypeProbe {
         let encoder = JSONEncoder()
         encoder.dateEncodingStrategy = .iso8601
         guard let bytes = try? encoder.encode([value]),
-            case .array(let written) = try? JSONDecoder().decode(JSON.self, from: bytes),
+            case .array(let written) = try? JSONDecoder().decode(JSONValue.self, from: bytes),
             written.allSatisfy(finding.shape.fits)
         else { return .unknown }
         return finding.shape

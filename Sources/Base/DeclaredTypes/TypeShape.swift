@@ -30,11 +30,12 @@ package indirect enum TypeShape: Hashable, Sendable {
     case object([Field], isWhole: Bool)
 
     /// Whether a value is what this says.
-    func fits(_ json: JSON) -> Bool {
+    func fits(_ json: JSONValue) -> Bool {
         switch (self, json) {
         case (.unknown, _), (.optional, .null), (.boolean, .boolean), (.number, .number), (.string, .string):
             true
         case (.formatted, .string): true
+        case (.integer, .integer), (.integer, .large), (.number, .integer), (.number, .large): true
         case (.integer, .number(let value)): value.rounded() == value
         case (.literals(let texts), .string(let text)): texts.contains(text)
         case (.optional(let shape), _): shape.fits(json)

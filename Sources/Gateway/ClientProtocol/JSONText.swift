@@ -6,8 +6,11 @@ public struct JSONText: Sendable {
     private var needsComma = false
     /// Arrays and objects around the place.
     private var depth = 0
+    private var escaping = JSONWriter.Escaping.minimal
 
     public init() {}
+
+    package init(escaping: JSONWriter.Escaping) { self.escaping = escaping }
 
     public mutating func object(_ members: (inout JSONText) -> Void) {
         bytes.append(UInt8(ascii: "{"))
@@ -70,7 +73,9 @@ public struct JSONText: Sendable {
 
     public mutating func raw(_ json: String) { bytes.append(contentsOf: json.utf8) }
 
-    public mutating func string(_ text: String) { JSONWriter.append(string: text, to: &bytes) }
+    public mutating func string(_ text: String) {
+        JSONWriter.append(string: text, escaping: escaping, to: &bytes)
+    }
 
     /// Microseconds since 1970 as an RFC 3339 time in UTC, with milliseconds; past the year 9999 as the
     /// number.

@@ -1,24 +1,46 @@
 /// Appends JSON text to bytes. The caller sees to the structure; the writer sees to strings and numbers.
 public enum JSONWriter {
+    /// Which characters of a string are escaped.
+    package enum Escaping: Sendable {
+        /// Only those that RFC 8259 section 7 requires.
+        case minimal
+        /// As `JSONEncoder` does, which also escapes `/`. Stored values use this form.
+        case foundation
+        /// Also DEL and the C1 controls, so that stored text cannot move a terminal's cursor.
+        case terminal
+    }
+
     /// Appends a string with its quotes, escaping what RFC 8259 section 7 demands.
     public static func append(string: String, to bytes: inout [UInt8]) {
+        append(string: string, escaping: .minimal, to: &bytes)
+    }
+
+    /// Appends a string with its quotes.
+    /// - Returns: whether the string contains a control character.
+    @discardableResult
+    package static func append(string: String, escaping: Escaping, to bytes: inout [UInt8]) -> Bool {
+        let (escapesSlash, escapesC1) = (escaping == .foundation, escaping == .terminal)
+        var (text, hasControl) = (string, false)
         bytes.append(UInt8(ascii: "\""))
-        var text = string
         text.withUTF8 { utf8 in
             // Runs without anything to escape are copied whole: nearly every string is one run.
             var runStart = 0
             for index in 0..<utf8.count {
                 let byte = utf8[index]
-                guard byte < 0x20 || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") else {
+                // UTF-8 encodes U+0080 to U+009F as 0xC2 followed by the code point.
+                let isC1 = escapesC1 && byte & 0xE0 == 0x80 && utf8[index - 1] == 0xC2
+                let isControl = byte < 0x20 || isC1 || escapesC1 && byte == 0x7F
+                guard isControl || byte == 0x22 || byte == 0x5C || escapesSlash && byte == 0x2F else {
                     continue
                 }
-                bytes.append(contentsOf: utf8[runStart..<index])
-                appendEscape(of: byte, to: &bytes)
-                runStart = index + 1
+                bytes.append(contentsOf: utf8[runStart..<(isC1 ? index - 1 : index)])
+                appendEscape(of: byte, escaping, to: &bytes)
+                (runStart, hasControl) = (index + 1, hasControl || isControl)
             }
             bytes.append(contentsOf: utf8[runStart..<utf8.count])
         }
         bytes.append(UInt8(ascii: "\""))
+        return hasControl
     }
 
     /// Appends a whole number in decimal.
@@ -59,18 +81,16 @@ public enum JSONWriter {
         append(raw: "}}", to: &bytes)
     }
 
-    private static func appendEscape(of byte: UInt8, to bytes: inout [UInt8]) {
-        let digits: StaticString = "0123456789abcdef"
+    private static func appendEscape(of byte: UInt8, _ escaping: Escaping, to bytes: inout [UInt8]) {
+        bytes.append(UInt8(ascii: "\\"))
         switch byte {
-        case UInt8(ascii: "\""): append(raw: "\\\"", to: &bytes)
-        case UInt8(ascii: "\\"): append(raw: "\\\\", to: &bytes)
-        case 0x0A: append(raw: "\\n", to: &bytes)
-        case 0x0D: append(raw: "\\r", to: &bytes)
-        case 0x09: append(raw: "\\t", to: &bytes)
-        default:
-            append(raw: byte < 0x10 ? "\\u000" : "\\u001", to: &bytes)
-            // Within the sixteen digits: only the low four bits are used.
-            digits.withUTF8Buffer { bytes.append($0[Int(byte & 15)]) }
+        case 0x22, 0x2F, 0x5C: bytes.append(byte)
+        case 0x08 where escaping == .foundation: bytes.append(UInt8(ascii: "b"))
+        case 0x0C where escaping == .foundation: bytes.append(UInt8(ascii: "f"))
+        case 0x09: bytes.append(UInt8(ascii: "t"))
+        case 0x0A: bytes.append(UInt8(ascii: "n"))
+        case 0x0D: bytes.append(UInt8(ascii: "r"))
+        default: append(raw: (byte < 0x10 ? "u000" : "u00") + String(byte, radix: 16), to: &bytes)
         }
     }
 }

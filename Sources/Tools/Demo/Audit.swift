@@ -1,3 +1,4 @@
+import DeclaredTypes
 import HTTPCalls
 import NIOHTTP1
 import OperatorCommands

@@ -1,3 +1,4 @@
+import DeclaredTypes
 import Foundation
 import HTTPCalls
 import NIOHTTP1

@@ -1,4 +1,5 @@
 import ClientProtocol
+import DeclaredTypes
 import OperatorCommands
 
 /// What a load came to, as text and as JSON.

@@ -1,6 +1,7 @@
 import ApusClient
 import ApusIdentifiers
 import ClientProtocol
+import DeclaredTypes
 import HTTPCalls
 import NIOHTTP1
 

@@ -5,6 +5,7 @@ import ApusNode
 import ArgumentParser
 import ClientProtocol
 import CuttingProxy
+import DeclaredTypes
 import Foundation
 import HTTPCalls
 import Logging

@@ -1,6 +1,7 @@
 import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
+import DeclaredTypes
 import Foundation
 import OperatorCommands
 import SessionCore

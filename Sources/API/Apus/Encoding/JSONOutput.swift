@@ -111,34 +111,8 @@ final class JSONOutput {
     }
 
     func write(text: String, isKey: Bool = false) {
-        var text = text
-        append("\"")
-        text.withUTF8 { text in
-            var copied = 0
-            for (index, byte) in text.enumerated()
-            where byte < 0x20 || byte == 0x22 || byte == 0x2F || byte == 0x5C {
-                bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[copied..<index]))
-                copied = index + 1
-                escape(byte)
-                // Its escape would sort elsewhere.
-                if isKey, byte < 0x20 { hasGivenUp = true }
-            }
-            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[copied...]))
-        }
-        append("\"")
-    }
-
-    private func escape(_ byte: UInt8) {
-        append("\\")
-        switch byte {
-        case 0x08: append("b")
-        case 0x09: append("t")
-        case 0x0A: append("n")
-        case 0x0C: append("f")
-        case 0x0D: append("r")
-        case ..<0x20: write(plain: (byte < 0x10 ? "u000" : "u00") + String(byte, radix: 16))
-        default: bytes.append(byte)
-        }
+        // The escape of a control character would sort elsewhere.
+        if JSONWriter.append(string: text, escaping: .foundation, to: &bytes), isKey { hasGivenUp = true }
     }
 
     func append(_ character: Unicode.Scalar) { bytes.append(UInt8(ascii: character)) }

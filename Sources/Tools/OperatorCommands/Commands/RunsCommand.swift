@@ -1,6 +1,7 @@
 import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
+import DeclaredTypes
 import Foundation
 
 struct RunsCommand: AsyncParsableCommand {

@@ -1,6 +1,7 @@
 import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
+import DeclaredTypes
 
 struct SchedulesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

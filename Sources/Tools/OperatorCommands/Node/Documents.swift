@@ -1,3 +1,4 @@
+import DeclaredTypes
 import Foundation
 
 /// A time in a node's JSON: ISO 8601 with milliseconds, UTC.

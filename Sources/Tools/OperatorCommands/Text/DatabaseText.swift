@@ -1,4 +1,5 @@
 import ClientProtocol
+import DeclaredTypes
 import Foundation
 import SQLValues
 

@@ -1,3 +1,4 @@
+import DeclaredTypes
 import Foundation
 
 /// Times, sizes and values as people read them.

@@ -1,4 +1,5 @@
 import Apus
+import DeclaredTypes
 import OperatorCommands
 
 /// The actor's SQL database, changed by actions and by operators.

@@ -1,3 +1,4 @@
+import DeclaredTypes
 import OperatorCommands
 
 /// The management commands, in any state of the actor.

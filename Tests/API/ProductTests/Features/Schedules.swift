@@ -1,4 +1,5 @@
 import Apus
+import DeclaredTypes
 import OperatorCommands
 import TimeAndChance
 

@@ -1,3 +1,4 @@
+import DeclaredTypes
 import OperatorCommands
 
 /// A script and the invariant that its last line breaks.

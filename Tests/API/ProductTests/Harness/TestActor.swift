@@ -1,3 +1,4 @@
+import DeclaredTypes
 import NIOHTTP1
 import OperatorCommands
 

@@ -2,6 +2,7 @@ import ActorHost
 import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
+import DeclaredTypes
 import Foundation
 import HTTPCalls
 import NIOHTTP1

@@ -1,7 +1,11 @@
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
 import Foundation
+#endif
 
-/// Any JSON.
-package indirect enum JSONValue: Hashable, Sendable, Decodable, CustomStringConvertible {
+/// A JSON value as a tree, for schemas and for commands that read documents.
+package indirect enum JSONValue: Hashable, Sendable, Codable {
     case null
     case boolean(Bool)
     case integer(Int64)
@@ -40,7 +44,12 @@ package indirect enum JSONValue: Hashable, Sendable, Decodable, CustomStringConv
     }
 
     package subscript(member: String) -> JSONValue? {
-        if case .object(let members) = self { members[member] } else { nil }
+        get { if case .object(let members) = self { members[member] } else { nil } }
+        set {
+            guard case .object(var members) = self else { return }
+            members[member] = newValue
+            self = .object(members)
+        }
     }
 
     package var integer: Int? {
@@ -56,37 +65,28 @@ package indirect enum JSONValue: Hashable, Sendable, Decodable, CustomStringConv
         if case .array(let values) = self { values } else { nil }
     }
 
-    /// On one line, members sorted by name.
-    package var description: String {
+    package func encode(to encoder: any Encoder) throws {
+        var container = encoder.singleValueContainer()
         switch self {
-        case .null: "null"
-        case .boolean(let value): value ? "true" : "false"
-        case .integer(let value): String(value)
-        case .number(let value): String(value)
-        case .large(let value): value.description
-        case .string(let value): Self.quoted(value)
-        case .array(let values): "[" + values.map(\.description).joined(separator: ",") + "]"
-        case .object(let members):
-            "{"
-                + members.sorted { $0.key < $1.key }.map { "\(Self.quoted($0.key)):\($0.value)" }
-                .joined(separator: ",") + "}"
+        case .null: try container.encodeNil()
+        case .boolean(let value): try container.encode(value)
+        case .integer(let value): try container.encode(value)
+        case .large(let value): try container.encode(value)
+        case .number(let value): try container.encode(value)
+        case .string(let value): try container.encode(value)
+        case .array(let value): try container.encode(value)
+        case .object(let value): try container.encode(value)
         }
     }
+}
 
-    /// Control characters are escaped, so that nothing stored can move a terminal's cursor.
-    private static func quoted(_ text: String) -> String {
-        var result = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": result += "\\\""
-            case "\\": result += "\\\\"
-            case "\n": result += "\\n"
-            case _ where scalar.value < 0x20 || 0x7F...0x9F ~= scalar.value:
-                let digits = String(scalar.value, radix: 16)
-                result += "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
-            default: result.unicodeScalars.append(scalar)
-            }
-        }
-        return result + "\""
+extension JSONValue: ExpressibleByStringLiteral, ExpressibleByBooleanLiteral, ExpressibleByArrayLiteral,
+    ExpressibleByDictionaryLiteral
+{
+    package init(stringLiteral value: String) { self = .string(value) }
+    package init(booleanLiteral value: Bool) { self = .boolean(value) }
+    package init(arrayLiteral elements: JSONValue...) { self = .array(elements) }
+    package init(dictionaryLiteral elements: (String, JSONValue)...) {
+        self = .object(Dictionary(elements, uniquingKeysWith: { $1 }))
     }
 }
