@@ -475,7 +475,8 @@ let package = Package(
         tests(
             of: "ApusAgents", in: "API",
             [
-                "ActorHost", "ApusClient", "ApusHTTP", "ApusTesting", "ClientProtocol", "ScriptedModelServer",
+                "ActorHost", "ApusClient", "ApusHTTP", "ApusTesting", "ClientProtocol", "PythonPrograms",
+                "ScriptedModelServer",
                 "StoreInMemory",
             ]),
         tests(
