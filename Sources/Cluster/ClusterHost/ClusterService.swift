@@ -163,12 +163,8 @@ public final class ClusterService: ActorService {
             return ended(attempt, .notSent, request.stream, stripe)
         }
         let version = maps.formatVersion
-        if version < .v3, case .readStream = request.operation {
-            return ended(
-                attempt, .answered(.failure(.upgradePending("reading a stream", needs: .v3))), nil, stripe)
-        }
-        if version < .v3, case .http = request.operation {
-            let error = ActorError.upgradePending("forwarding a request to onRequest", needs: .v3)
+        if version < .v3, request.operation.traits.reply == .streamed {
+            let error = ActorError.upgradePending("a streamed reply", needs: .v3)
             return ended(attempt, .answered(.failure(error)), nil, stripe)
         }
         let id = exchange.assumeIsolated { exchange in

@@ -167,7 +167,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         let number = exchange.number
         var request = request
         request.context = RequestContext(trace: request.context?.trace ?? exchange.trace)
-        if request.operation.mayStream {
+        if request.operation.traits.reply != .single {
             let position = exchange.streamPosition
             exchange.channel = ReplyChannel(StreamStart(position: position)) { [inbox] part in
                 inbox.post(.part(id: number, part), to: receiver)

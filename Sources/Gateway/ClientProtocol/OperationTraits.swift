@@ -22,6 +22,14 @@ package struct OperationTraits: Sendable {
         case needsIdentity
     }
 
+    /// How many values the reply has.
+    package enum Reply: Sendable {
+        case single
+        /// The actor's declaration decides.
+        case singleOrStreamed
+        case streamed
+    }
+
     /// The name in the audit log.
     package let name: String
     /// The scope that the caller needs.
@@ -30,35 +38,29 @@ package struct OperationTraits: Sendable {
     package let repetition: Repetition
     /// Whether the actor's own code handles the operation, which a parked actor therefore rejects.
     package let needsCode: Bool
+    package let reply: Reply
 
     fileprivate init(
         _ name: String, _ scope: AccessScopes, _ activation: Activation, _ repetition: Repetition,
-        needsCode: Bool = false
+        needsCode: Bool = false, reply: Reply = .single
     ) {
         (self.name, self.scope, self.activation) = (name, scope, activation)
-        (self.repetition, self.needsCode) = (repetition, needsCode)
+        (self.repetition, self.needsCode, self.reply) = (repetition, needsCode, reply)
     }
 }
 
 extension ActorRequest.Operation {
-    /// Whether the reply can have many values.
-    package var mayStream: Bool {
-        switch self {
-        case .action, .http, .readStream: true
-        default: false
-        }
-    }
-
     /// The table of operations.
     package var traits: OperationTraits {
         switch self {
         case .getOrCreate, .create: .init("create", .call, .creates, .needsIdentity)
-        case .action: .init("action", .call, .creates, .needsIdentity, needsCode: true)
-        case .http: .init("request", .call, .creates, .needsIdentity, needsCode: true)
+        case .action:
+            .init("action", .call, .creates, .needsIdentity, needsCode: true, reply: .singleOrStreamed)
+        case .http: .init("request", .call, .creates, .needsIdentity, needsCode: true, reply: .streamed)
         case .send, .request: .init("send", .call, .creates, .needsIdentity, needsCode: true)
         case .describe, .history, .previousHistory, .savedRun, .firings:
             .init("read", .read, .never, .readOnly)
-        case .readStream: .init("read stream", .call, .never, .readOnly)
+        case .readStream: .init("read stream", .call, .never, .readOnly, reply: .streamed)
         case .awaitRun: .init("await", .call, .watches, .readOnly)
         case .destroy: .init("destroy", .operate, .wakes, .needsIdentity)
         case .steer(let command):
