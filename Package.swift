@@ -545,7 +545,7 @@ let package = Package(
             [
                 "OperatorCommands", "LoadVerifier", "ApusNode", "ApusClient", "Apus", "ActorHost",
                 "ActorDatabase", "WorkflowCore", "MailboxCore", "ScheduleCore", "PlacementCore", "AccessCore",
-                "ClientGateway", "ClientProtocol", "SessionCore", arguments,
+                "ClientGateway", "ClientProtocol", "SessionCore", "StreamCore", arguments,
             ]),
     ],
     swiftLanguageModes: [.v6]

@@ -28,7 +28,7 @@ package struct StreamCursor: Sendable {
         // Pages start small and grow, because a few large values can use up all the credit.
         var count: UInt64 = 4
         while index < log.committed.index, hasCredit() {
-            guard index >= log.floor else { throw log.expired }
+            guard index >= log.oldestReadableIndex else { throw log.expired }
             let last = min(index + count, log.committed.index)
             for entry in try log.entries((index + 1)...last, fetch) where !log.isSuperseded(entry) {
                 guard hasCredit() else { return false }

@@ -94,8 +94,10 @@ package struct StreamLog: Sendable {
 
     // MARK: Reading
 
-    /// The offset before the oldest event that can be read. Memory may have events that were deleted.
-    package var floor: UInt64 { min(header.oldest.index, recent.first.map { $0.offset.index - 1 } ?? .max) }
+    /// The index before the oldest event that can be read. Memory may have events that were deleted.
+    package var oldestReadableIndex: UInt64 {
+        min(header.oldest.index, recent.first.map { $0.offset.index - 1 } ?? .max)
+    }
 
     /// Returns the events with these indices. There is no event at the index of a reopening.
     package func entries(_ indices: ClosedRange<UInt64>, _ fetch: Fetch) throws -> [StreamEntry] {

@@ -30,7 +30,7 @@ public struct FuzzTarget: Sendable {
         .snapshotMessage, .snapshotAnswer,
         .queuedMessage, .retainedEvents, .scheduleBook, .accessBook, .requestContext, .actionTurn,
         .deduplicationEntry,
-        .requestIdentity, .stagedPart, .zoneFile,
+        .requestIdentity, .stagedPart, .zoneFile, .streamEvent, .streamHeader, .streamJSON,
         .replyRecord,
         .actorMessage, .messageBatch, .batchResult, .messageStreams, .undeliveredMessage,
         .batchHeader, .controlEntry, .witness, .actorImage, .renewal, .identityFile, .keyCoding, .logScan,

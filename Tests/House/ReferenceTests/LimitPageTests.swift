@@ -7,6 +7,7 @@ import MailboxCore
 import PlacementCore
 import ScheduleCore
 import SessionCore
+import StreamCore
 import Testing
 
 @testable import ActorHost
@@ -70,6 +71,12 @@ struct LimitPageTests {
                 HostSettings().fullQueuePatience),
             Limit("Undelivered messages kept with the sender", UndeliveredMessages.keptMax),
             Limit("Retained events per event name", RetainedEvents.countMax),
+            Limit("Durable streams per actor", StreamBook.streamsMax),
+            Limit("Name of a durable stream", bytes: StreamBook.nameBytesMax),
+            Limit("One value in a durable stream", bytes: StreamBook.valueBytesMax),
+            Limit(
+                "Retained size of a durable stream", bytes: DurableStream<Int>("a").settings.bytesMax,
+                "DurableStream(bytesMax:)"),
         ]
     }
 

@@ -1,0 +1,61 @@
+import ByteCoding
+import ClientProtocol
+import StreamCore
+
+extension FuzzTarget {
+    /// A stored event that is accepted has the same content when it is stored again.
+    public static let streamEvent = FuzzTarget("StreamEvent", corpus: streamItems(prefix: 1)) { bytes in
+        guard let entry = try? StreamEntry.decode(bytes, index: 1) else { return nil }
+        let again = try? StreamEntry.decode(
+            StreamEntry.encode(entry.kind, after: entry.offset).bytes, index: 2)
+        return again?.kind == entry.kind ? nil : "an event changed when it was stored again: \(entry)"
+    }
+
+    /// A stream whose header is accepted can be read, written, ended and expired.
+    public static let streamHeader = FuzzTarget("StreamHeader", corpus: streamItems(prefix: 0)) { bytes in
+        guard let header = try? StreamHeader.decode(bytes) else { return nil }
+        let fetch: StreamLog.Fetch = { from, _ in
+            from == StreamHeader.firstID ? [(id: from, body: bytes)] : []
+        }
+        var book = StreamBook()
+        guard (try? book.load(fetch)) != nil else { return "a valid header cannot be loaded" }
+        if let log = book.streams[header.settings.name] {
+            for position in [StreamPosition.beginning, .oldest, .latest] {
+                _ = try? log.resolve(position, fetch)
+            }
+            _ = try? log.contents(after: nil, fetch)
+        }
+        try? book.apply([.open(header.settings), .append(header.settings, [0x31])], at: 1)
+        book.endAll(.finished, at: 2)
+        book.expire(at: .max)
+        return (try? StreamHeader.decode(header.encoded())) == header ? nil : "a header changed: \(header)"
+    }
+
+    /// The JSON of an event or a request that is accepted has the same meaning when it is written again.
+    public static let streamJSON = FuzzTarget("StreamJSON", corpus: streamDocuments) { bytes in
+        if let entry = try? StreamEntry.parse(bytes), (try? StreamEntry.parse(entry.json.bytes)) != entry {
+            return "an event changed when it was written again: \(entry)"
+        }
+        guard let request = try? StreamRequest(Payload(bytes)) else { return nil }
+        return (try? StreamRequest(request.document)) == request ? nil : "a request changed: \(request)"
+    }
+
+    private static let streamDocuments: [[UInt8]] =
+        streamItems(prefix: 1).compactMap { try? StreamEntry.decode($0, index: 1).json.bytes }
+        + [Array(#"{"name":"a","from":"1-000000ab","wait":false}"#.utf8)]
+
+    /// The stored headers or events of a short stream.
+    private static func streamItems(prefix: UInt8) -> [[UInt8]] {
+        let settings = StreamSettings(name: "answer", bytesMax: 100, retentionMicros: 1_000)
+        var book = StreamBook()
+        for number in 1...3 {
+            let writer = StreamBook.Writer(step: "ask", number: number)
+            try? book.emit(Array(#""word""#.utf8), to: settings, by: writer)
+            if number < 3 { book.end(writer, number == 1 ? .failed : nil) }
+        }
+        book.endAll(.failed("no"), at: 5)
+        return book.takeOperations().compactMap {
+            if case .put(_, let id, let body) = $0, id.first == prefix { body } else { nil }
+        }
+    }
+}
