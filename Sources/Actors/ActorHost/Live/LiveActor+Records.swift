@@ -78,21 +78,21 @@ extension LiveActor {
 
     /// When a restart must wake the actor; nil if the actor no longer exists.
     private func wakeTime(isLeaving: Bool = false) -> WakeTime? {
-        if run.record.status == .destroyed {
+        if run.status == .destroyed {
             return parts.deduplication.isEmpty
                 ? nil : .at(Tombstone.expiry(destroyedAt: run.record.since))
         }
-        if lifecycle.isCommandOnly, isParked, !run.record.status.hasEnded {
+        if lifecycle.isCommandOnly, isParked, !run.status.hasEnded {
             // The command needed no user code, so the run keeps its wake time. A crash is counted by now.
             return commit.wake == .interrupted ? .atOnce : commit.wake
         }
-        let isOver = (run.record.status.hasEnded || run.record.status == .paused) && parts.wakeTime == nil
+        let isOver = (run.status.hasEnded || run.status == .paused) && parts.wakeTime == nil
         guard isParked, !lifecycle.isCommandOnly, run.record.parking == nil, !isOver else {
             let wake = run.wakeTime(after: commit.wake, isLeaving: isLeaving)
             return isParked && !lifecycle.isCommandOnly ? wake : withParts(wake)
         }
         // This code cannot read the actor's state, so the next start tries again, perhaps with new code.
-        let isKnown = run.record.status == .stalled || commit.wake.isNow
+        let isKnown = run.status == .stalled || commit.wake.isNow
         return isKnown ? commit.wake : .nextStart
     }
 
@@ -102,7 +102,7 @@ extension LiveActor {
         switch wake {
         case .interrupted, .atOnce: return wake
         // A stalled run without a wake time has crashed the process, and must not be woken.
-        case .never: return run.record.status == .stalled ? .never : .at(due.rawValue)
+        case .never: return run.status == .stalled ? .never : .at(due.rawValue)
         case .at(let time): return .at(min(time, due.rawValue))
         case .nextStart: return .atOnce
         }

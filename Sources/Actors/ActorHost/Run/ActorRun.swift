@@ -13,22 +13,23 @@ struct ActorRun {
 
     // MARK: Status
 
-    var record: RunRecord { _read { yield run.core.record } }
-    var history: WorkflowCore { _read { yield run.core.history } }
+    var record: RunRecord { run.state.core.record }
+    var status: RunStatus { run.state.core.record.status }
+    var history: WorkflowCore { run.state.core.history }
     var input: [UInt8]? { run.state.input }
     /// The history of the previous run, if the run was restarted in this activation.
     var previousEntries: [HistoryEntry]? { run.state.commands.previousEntries }
     /// Whether the next record must store `record`.
-    var isChanged: Bool { run.core.isChanged }
-    var isClosed: Bool { run.core.isClosed }
+    var isChanged: Bool { run.state.core.isChanged }
+    var isClosed: Bool { run.state.core.isClosed }
     /// Whether the run has ended, is paused or stalled, or belongs to a parked actor.
     var isStopped: Bool { run.execution.isStopped }
     /// Whether all branches of the code are waiting.
-    var isWaiting: Bool { run.core.isWaiting }
+    var isWaiting: Bool { run.state.core.isWaiting }
     /// Whether each branch of the code is waiting or running an effect.
-    var isAtRest: Bool { run.core.isAtRest }
+    var isAtRest: Bool { run.state.core.isAtRest }
     /// The number of running effects.
-    var attempts: Int { run.core.attempts }
+    var attempts: Int { run.state.core.attempts }
     var runningSteps: [StepExecution] { run.steps.running }
     /// The longest time that a running attempt has requested to finish before a handover.
     var handoverDelay: Duration { runningSteps.map(\.handoverDelay).max() ?? .zero }
@@ -38,7 +39,7 @@ struct ActorRun {
 
     /// Prepares the run of a new actor.
     func create(parent: ParentLink?) {
-        if let parent { run.core.link(to: parent, isNew: true) }
+        if let parent { run.state.core.link(to: parent, isNew: true) }
         run.execution.digestInput()
     }
 
@@ -63,36 +64,36 @@ struct ActorRun {
     /// Never resumes the code again, because it has harmed the node. Its tasks stay in memory.
     func desert() { run.execution.desert() }
     /// Makes the run due in the next activation.
-    func comeAgain() { run.core.comeAgain() }
+    func comeAgain() { run.state.core.comeAgain() }
 
     /// Records a change of the run's history or status, and executes the code again.
     func recordAndReplay(_ change: RunChange) { run.execution.recordAndReplay(change) }
 
     /// Resumes a run that stalled because it needed a newer format.
     func resumeAfterUpgrade() {
-        run.core.resume(at: run.now)
+        run.state.core.resume(at: run.now)
         recordAndReplay(RunChange())
     }
 
     // MARK: The stored record
 
     /// Updates the status and the detail of `record`.
-    func describe() { run.core.describe() }
-    func markChanged(_ isChanged: Bool = true) { run.core.isChanged = isChanged }
-    func replaceRecord(by record: RunRecord) { run.core.replaceRecord(by: record) }
-    func note(_ steering: SteeringRecord) { run.core.note(steering) }
-    func park(_ parking: Parking) { run.core.park(parking) }
-    func unpark() { run.core.unpark() }
+    func describe() { run.state.core.describe() }
+    func markChanged(_ isChanged: Bool = true) { run.state.core.isChanged = isChanged }
+    func replaceRecord(by record: RunRecord) { run.state.core.replaceRecord(by: record) }
+    func note(_ steering: SteeringRecord) { run.state.core.note(steering) }
+    func park(_ parking: Parking) { run.state.core.park(parking) }
+    func unpark() { run.state.core.unpark() }
     /// - Returns: whether the actor has reached the limit of strikes.
-    func strike(_ reason: String) -> Bool { run.core.strike(reason, at: run.now) }
+    func strike(_ reason: String) -> Bool { run.state.core.strike(reason, at: run.now) }
     /// Returns the operations that cancel the child runs which end with this run.
     func cancelChildren() -> [TurnOperation] { ChildRuns(run: run).cancelAll() }
 
     /// When a restart must wake the actor for this run.
     func wakeTime(after stored: WakeTime, isLeaving: Bool = false) -> WakeTime {
         // A ready message makes the run due, because the record that takes it may never be committed.
-        let isDue = run.core.isWaiting && run.messages.firstArrival != nil
-        return run.core.wake(after: stored, isLeaving: isLeaving) {
+        let isDue = run.state.core.isWaiting && run.messages.firstArrival != nil
+        return run.state.core.wake(after: stored, isLeaving: isLeaving) {
             isDue ? 0 : run.messages.nextVisibility(for: $0)
         }
     }
@@ -123,7 +124,7 @@ struct ActorRun {
 
     /// Sets who receives the reply to a message that the run has taken.
     func setRequester(_ requester: [UInt8], of index: Int, at node: WorkflowCore.Node) -> TurnOperation {
-        TurnOperation(run.core.history.setRequester(requester, of: index, at: node))
+        TurnOperation(run.state.core.history.setRequester(requester, of: index, at: node))
     }
 
     var calls: RunCalls { RunCalls(run: run) }

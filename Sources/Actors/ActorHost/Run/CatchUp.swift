@@ -47,7 +47,7 @@ struct CatchUp {
 
     /// Whether a crash may have interrupted a step that the replay has not reached, and so not recorded, yet.
     private var hasUnrecordedSteps: Bool {
-        run.state.catchUp != nil && !run.core.isClosed && run.core.hasUnreachedCrashSite
+        run.state.catchUp != nil && !run.state.core.isClosed && run.state.core.hasUnreachedCrashSite
     }
 
     func delayCommand() -> Bool {
@@ -60,7 +60,7 @@ struct CatchUp {
     /// Delays the end of a branch, which can end its race, until interrupted steps are in the history.
     func delayEnd(of branch: WorkflowCore.Node, _ end: @escaping () -> Void) {
         guard let catchUp = run.state.catchUp, run.isOpen(branch) else { return end() }
-        run.core.history.noteEnd(of: branch)
+        run.state.core.history.noteEnd(of: branch)
         guard hasUnrecordedSteps || !catchUp.branchEnds.isEmpty else { return end() }
         run.state.catchUp?.branchEnds.append(end)
         run.host.arm()
@@ -70,7 +70,9 @@ struct CatchUp {
     func continueIfReady() {
         guard let catchUp = run.state.catchUp, !catchUp.isCheckQueued else { return }
         let hasWaiters = catchUp.hasWaitingCommands || !catchUp.branchEnds.isEmpty
-        guard run.core.isClosed || run.core.isAtRest || hasWaiters && !hasUnrecordedSteps else { return }
+        guard run.state.core.isClosed || run.state.core.isAtRest || hasWaiters && !hasUnrecordedSteps else {
+            return
+        }
         run.state.catchUp?.isCheckQueued = true
         run.host.executor.performNext {
             run.host.whenFree {
@@ -84,7 +86,7 @@ struct CatchUp {
     /// - Returns: the time up to which due events may be handled now; nil if the code is not ready for any.
     func horizon(at time: Timestamp) -> Timestamp? {
         guard let catchUp = run.state.catchUp else { return time }
-        let isOver = run.core.isClosed || time.rawValue >= catchUp.deadline
+        let isOver = run.state.core.isClosed || time.rawValue >= catchUp.deadline
         if isOver { run.state.catchUp = nil }
         if !hasUnrecordedSteps {
             run.state.catchUp?.branchEnds = []
@@ -93,7 +95,7 @@ struct CatchUp {
             if catchUp.hasWaitingCommands { run.host.report(.commandsReady) }
         }
         if isOver { return time }
-        guard run.core.isAtRest else { return nil }
+        guard run.state.core.isAtRest else { return nil }
         let due = min(run.waits.nextEvent ?? .max, run.messages.firstArrival ?? .max)
         guard due <= time.rawValue, due <= catchUp.startedAt else {
             run.state.catchUp = nil

@@ -25,16 +25,16 @@ struct ChildRuns {
             isOwn =
                 try await RunCalls(run: run).call(name, in: scope, call, within: nil) == Array("true".utf8)
         } catch let error as ActorError {
-            try await inOpenRun(scope) { run.core.stopExpecting(child: child) }
+            try await inOpenRun(scope) { run.state.core.stopExpecting(child: child) }
             throw error
         }
         guard endsWithParent else { return }
         // The next record stores this. Until then, a replay or `startingChildren` covers the child.
         try await inOpenRun(scope) {
             // An actor that already existed is not this run's child.
-            guard isOwn else { return run.core.stopExpecting(child: child) }
+            guard isOwn else { return run.state.core.stopExpecting(child: child) }
             // A replay also passes children that were forgotten because they had ended.
-            if !run.core.adopt(child: child), !isReplay { run.stall(Self.tooManyChildren) }
+            if !run.state.core.adopt(child: child), !isReplay { run.stall(Self.tooManyChildren) }
         }
     }
 
@@ -42,13 +42,14 @@ struct ChildRuns {
     private func prepare(
         _ start: OutgoingCall, _ name: String, in scope: WorkflowCore.Node, _ endsWithParent: Bool
     ) -> (call: OutgoingCall, isReplay: Bool)? {
-        guard run.core.history.node(named: name, in: scope) == nil, !run.core.history.isReplayOnly(scope)
+        guard run.state.core.history.node(named: name, in: scope) == nil,
+            !run.state.core.history.isReplayOnly(scope)
         else {
             return (start, true)
         }
-        guard !endsWithParent || run.core.hasRoom(for: start.target.description) else { return nil }
+        guard !endsWithParent || run.state.core.hasRoom(for: start.target.description) else { return nil }
         guard run.host.formatVersion >= .v3 else { return (start, false) }
-        if endsWithParent { run.core.expect(child: start.target.description) }
+        if endsWithParent { run.state.core.expect(child: start.target.description) }
         var call = start
         call.action = ChildCall.action
         call.input = ChildCall(.start(input: start.input), from: link(name, in: scope)).encoded()
@@ -58,8 +59,8 @@ struct ChildRuns {
     /// Returns the operations that cancel the children which end with this run.
     func cancelAll() -> [TurnOperation] {
         let steering = Steering(.cancel(undoing: true), by: run.host.address.description)
-        var calls = run.core.takeChildren().map { ($0, steering.action, steering.document.bytes) }
-        calls += run.core.takeStartingChildren().map {
+        var calls = run.state.core.takeChildren().map { ($0, steering.action, steering.document.bytes) }
+        calls += run.state.core.takeStartingChildren().map {
             ($0, ChildCall.action, ChildCall(.cancel, from: link("", in: .root)).encoded())
         }
         return calls.compactMap { child, action, input in
@@ -71,12 +72,12 @@ struct ChildRuns {
 
     private func link(_ name: String, in scope: WorkflowCore.Node) -> ParentLink {
         var actor = RunLife()
-        actor.origin = run.core.record.life.origin
-        let digest = run.core.history.inputDigest(in: run.core.history.branch(of: scope))
+        actor.origin = run.state.core.record.life.origin
+        let digest = run.state.core.history.inputDigest(in: run.state.core.history.branch(of: scope))
         return ParentLink(
             actor: run.host.runName(actor),
-            run: digest.qualifying(run.core.record.life.stepName(run.state.execution.name, nil)),
-            path: HistoryPath(run.core.history.path(of: scope).components + [.name(name)]))
+            run: digest.qualifying(run.state.core.record.life.stepName(run.state.execution.name, nil)),
+            path: HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
     }
 
     /// Performs synchronous work on the shard, unless the code of the scope has been closed.
@@ -98,7 +99,7 @@ struct ChildRuns {
     /// At the limit, forgets children whose runs have ended. Stalls the run if all of them are still running.
     @concurrent private func makeRoom(in scope: WorkflowCore.Node) async throws {
         var candidates: [String] = try await inOpenRun(scope) {
-            run.core.record.startingChildren + run.core.record.children
+            run.state.core.record.startingChildren + run.state.core.record.children
         }
         var hasFreed = false
         while !candidates.isEmpty {
@@ -106,7 +107,7 @@ struct ChildRuns {
             let batch = Array(candidates.suffix(Self.probesMax))
             candidates.removeLast(batch.count)
             let ended: [String] = try await run.operation { findEnded(batch, $0) }
-            try await inOpenRun(scope) { for child in ended { run.core.forget(child: child) } }
+            try await inOpenRun(scope) { for child in ended { run.state.core.forget(child: child) } }
             hasFreed = hasFreed || !ended.isEmpty
             if hasFreed, ended.count < batch.count / 2 { break }
         }
@@ -122,7 +123,7 @@ struct ChildRuns {
                 probe.note(child, hasEnded: true)
                 continue
             }
-            let wasCreated = run.core.record.children.contains(child)
+            let wasCreated = run.state.core.record.children.contains(child)
             let request = ActorRequest(target: target, operation: .describe, timeLeftMillis: 30_000)
             run.host.ask(request) { probe.note(child, $0, wasCreated: wasCreated) }
         }

@@ -24,8 +24,8 @@ struct Compensations {
     func add(_ step: StepExecution, _ result: OperationResult?) -> [TurnOperation] {
         guard step.request.rollback != nil else { return [] }
         // Compensations run in the reverse order of their entries, which must be the order of the steps' ends.
-        let operations = run.core.history.rollback(of: step.node).map(remove) ?? []
-        let node = run.core.history.addRollback(to: step.node)
+        let operations = run.state.core.history.rollback(of: step.node).map(remove) ?? []
+        let node = run.state.core.history.addRollback(to: step.node)
         register(step.request, at: step.node, result)
         let due = HistoryOperation.rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0)
         return operations + [run.entry(due, at: node)]
@@ -35,16 +35,19 @@ struct Compensations {
     /// any kind of interruption.
     func addBeforeAttempt(of step: StepExecution) -> [TurnOperation] {
         guard step.request.compensatesFailure else { return [] }
-        guard run.core.history.rollback(of: step.node) != nil else { return add(step, nil) }
+        guard run.state.core.history.rollback(of: step.node) != nil else { return add(step, nil) }
         register(step.request, at: step.node, nil)
         return []
     }
 
     /// Keeps the code that compensates a step, if the history has that compensation.
     func register(_ request: StepRequest, at step: WorkflowCore.Node, _ result: OperationResult?) {
-        guard let body = request.rollback, let node = run.core.history.rollback(of: step) else { return }
+        guard let body = request.rollback, let node = run.state.core.history.rollback(of: step) else {
+            return
+        }
         guard result == nil, !request.rollsBackFailure,
-            case .step(.failed(let failure, _), let attempts, _, _)? = run.core.history.recorded(at: step),
+            case .step(.failed(let failure, _), let attempts, _, _)? = run.state.core.history.recorded(
+                at: step),
             failure.type == FailureRecord.unstorableResult
         else {
             run.state.compensations.code[node] = (request.name, { try await body(result) })
@@ -59,8 +62,8 @@ struct Compensations {
     /// Registers the compensation of a step at which a replay ends because the step was interrupted.
     func register(interrupted request: StepRequest) {
         guard run.isOpen(request.scope),
-            let node = run.core.history.node(named: request.name, in: request.scope),
-            let recorded = run.core.history.recorded(at: node), recorded.isOpen
+            let node = run.state.core.history.node(named: request.name, in: request.scope),
+            let recorded = run.state.core.history.recorded(at: node), recorded.isOpen
         else { return }
         var result: OperationResult?
         if case .step(.uncommitted(let value, _), _, _, _) = recorded { result = .recorded(value) }
@@ -69,7 +72,9 @@ struct Compensations {
 
     /// Notes whether a fork ends before the code of all of its compensations is known.
     func noteEnd(ofFork node: WorkflowCore.Node) {
-        if run.core.history.rollbacks(under: node).contains(where: { run.state.compensations.code[$0] == nil }
+        if run.state.core.history.rollbacks(under: node).contains(where: {
+            run.state.compensations.code[$0] == nil
+        }
         ) {
             run.state.compensations.isIncomplete = true
         }
@@ -81,18 +86,20 @@ struct Compensations {
         guard recorded == nil else { return call.succeed() }
         let entry = run.entry(.checkpoint, at: node)
         run.host.record(
-            [entry] + run.core.history.rollbacks(before: node).flatMap(remove), then: call.succeed)
+            [entry] + run.state.core.history.rollbacks(before: node).flatMap(remove), then: call.succeed)
     }
 
     private func remove(_ node: WorkflowCore.Node) -> [TurnOperation] {
         run.state.compensations.code[node] = nil
-        return run.core.history.removeRollback(node).map(TurnOperation.deleteEntry)
+        return run.state.core.history.removeRollback(node).map(TurnOperation.deleteEntry)
     }
 
     /// Drops the code of compensations whose entries were pruned.
     func removePruned() {
         guard !run.state.compensations.code.isEmpty else { return }
-        run.state.compensations.code = run.state.compensations.code.filter { run.core.history.holds($0.key) }
+        run.state.compensations.code = run.state.compensations.code.filter {
+            run.state.core.history.holds($0.key)
+        }
     }
 
     /// Drops all code, which may refer to the actor and would keep it in memory.
@@ -127,21 +134,22 @@ struct Compensations {
     private func hasNext(
         under scope: WorkflowCore.Node, among selection: Set<UInt64>?, inCode: Bool
     ) throws -> Bool {
-        guard run.core.history.lastRollback(under: scope, among: selection) != nil else { return false }
-        if inCode, run.core.history.isReplayOnly(scope) { throw RunClosed() }
+        guard run.state.core.history.lastRollback(under: scope, among: selection) != nil else { return false }
+        if inCode, run.state.core.history.isReplayOnly(scope) { throw RunClosed() }
         return true
     }
 
     private func undoLast(
         under scope: WorkflowCore.Node, among selection: Set<UInt64>?, _ continuation: StepContinuation
     ) throws {
-        guard run.isOpen(scope), let node = run.core.history.lastRollback(under: scope, among: selection)
+        guard run.isOpen(scope),
+            let node = run.state.core.history.lastRollback(under: scope, among: selection)
         else {
             throw RunClosed()
         }
         guard let (step, body) = run.state.compensations.code[node] else {
             guard run.state.compensations.isIncomplete else {
-                let path = run.core.history.path(of: node)
+                let path = run.state.core.history.path(of: node)
                 throw run.stall("the history has a rollback at \"\(path)\", but the code has none there")
             }
             run.steps.interrupt()
@@ -149,7 +157,7 @@ struct Compensations {
             throw RunClosed()
         }
         let request = StepRequest(undoing: step, in: scope, body)
-        run.steps.start(request, at: node, run.core.history.recorded(at: node), continuation)
+        run.steps.start(request, at: node, run.state.core.history.recorded(at: node), continuation)
     }
 }
 

@@ -54,9 +54,9 @@ struct ForkRunner {
     var scopesUnderWay: [Node] {
         let ended = Set(
             run.state.forks.open.values.flatMap { scopes(of: $0, ended: true) }.flatMap {
-                run.core.history.openScopes(in: $0)
+                run.state.core.history.openScopes(in: $0)
             })
-        return run.core.history.openScopes(in: .root).filter { !ended.contains($0) }
+        return run.state.core.history.openScopes(in: .root).filter { !ended.contains($0) }
     }
 
     /// The stoppable fork whose first branch has this scope.
@@ -65,7 +65,7 @@ struct ForkRunner {
     }
 
     private func scopes(of fork: Execution, ended: Bool) -> [Node] {
-        let outcomes = run.core.forks[fork.node]?.outcomes ?? []
+        let outcomes = run.state.core.forks[fork.node]?.outcomes ?? []
         return outcomes.indices.filter { (outcomes[$0] != nil) == ended }.compactMap { fork.scopes[$0] }
     }
 
@@ -74,7 +74,7 @@ struct ForkRunner {
             request.name, request.rule.isRace ? .race : .join, in: request.scope)
         let asked = request.branches.map(\.name)
         func diverge(from found: [String]) -> RunClosed {
-            let path = run.core.history.path(of: node)
+            let path = run.state.core.history.path(of: node)
             return run.stall("\(Divergence(path: path, reason: .branches(recorded: found, asked: asked)))")
         }
         var (request, results) = (request, [BranchResult]?.none)
@@ -82,28 +82,29 @@ struct ForkRunner {
         case .join(let branches), .race(let branches):
             guard branches.map(\.name) == asked else { throw diverge(from: branches.map(\.name)) }
             // Only the branches that have compensations are replayed.
-            let names = run.core.history.branchesToUndo(of: node)
+            let names = run.state.core.history.branchesToUndo(of: node)
             request.branches.removeAll { !names.contains($0.name) }
             (request.rule, request.limit, results) = (
                 .all(failFast: false), nil, branches.map(BranchResult.init)
             )
         default:
             guard asked.count <= BranchRecord.countMax else {
-                let path = run.core.history.path(of: node)
+                let path = run.state.core.history.path(of: node)
                 throw run.stall("\"\(path)\" has more than \(BranchRecord.countMax) branches")
             }
-            let found = run.core.history.recordedBranches(of: node)
+            let found = run.state.core.history.recordedBranches(of: node)
             guard Set(asked).isSuperset(of: found) else { throw diverge(from: found) }
         }
-        let execution = Execution(request, at: node, ticket: run.core.newTicket(), recorded: results, call)
+        let execution = Execution(
+            request, at: node, ticket: run.state.core.newTicket(), recorded: results, call)
         run.state.forks.open[node] = execution
         if request.isStoppable, results == nil { run.stops.block(node) }
         let fork = Fork(branches: request.branches.count, rule: request.rule, limit: request.limit)
-        perform(run.core.begin(fork, at: node), of: execution)
+        perform(run.state.core.begin(fork, at: node), of: execution)
     }
 
     private func perform(_ effects: [Fork.Effect], of fork: Execution) {
-        for effect in effects where !run.core.isClosed {
+        for effect in effects where !run.state.core.isClosed {
             switch effect {
             case .begin(let index): begin(index, of: fork)
             case .end: end(fork)
@@ -115,12 +116,12 @@ struct ForkRunner {
         let (branch, node) = (fork.request.branches[index], fork.node)
         let scope: Node
         do throws(Divergence) {
-            scope = try run.core.history.enter(
+            scope = try run.state.core.history.enter(
                 branch: branch.name, of: node, isReplayOnly: fork.recorded != nil)
         } catch { return run.execution.stall(error.description) }
         fork.scopes[index] = scope
         run.publishPosition(at: scope)
-        let ticket = run.core.newTicket()
+        let ticket = run.state.core.newTicket()
         let task = Task(executorPreference: run.host) {
             let result: Result<RecordedValue, any Error>
             do {
@@ -141,8 +142,8 @@ struct ForkRunner {
         guard run.isOpen(scope), let fork = run.state.forks.open[node] else { return }
         run.host.touch()
         do { try run.leave(scope) } catch { return }
-        guard !run.core.history.isReplayOnly(scope) else {
-            return perform(run.core.settle(index, of: node, .cancelled), of: fork)
+        guard !run.state.core.history.isReplayOnly(scope) else {
+            return perform(run.state.core.settle(index, of: node, .cancelled), of: fork)
         }
         let outcome: BranchOutcome
         do {
@@ -158,25 +159,26 @@ struct ForkRunner {
             run.messages.release(takenIn: scope, error)
             outcome = .failed(run.host.turns.failureRecord(of: error))
         }
-        perform(run.core.settle(index, of: node, outcome), of: fork)
+        perform(run.state.core.settle(index, of: node, outcome), of: fork)
         run.host.arm()
     }
 
     /// Records the outcome of each branch, and cancels the branches that are still running.
     private func end(_ fork: Execution) {
-        let (node, outcomes) = (fork.node, run.core.forks[fork.node]?.outcomes ?? [])
+        let (node, outcomes) = (fork.node, run.state.core.forks[fork.node]?.outcomes ?? [])
         run.state.forks.open[node] = nil
-        guard fork.recorded == nil, !run.core.history.isReplayOnly(node) else {
+        guard fork.recorded == nil, !run.state.core.history.isReplayOnly(node) else {
             closeBranches(of: node)
             run.pass(node)
             return fork.recorded.map { resume(fork, with: $0) } ?? fork.call.lose()
         }
-        let unfinished = scopes(of: fork, ended: false).flatMap { run.core.history.openScopes(in: $0) }
+        let unfinished = scopes(of: fork, ended: false).flatMap { run.state.core.history.openScopes(in: $0) }
         var operations = run.messages.takeBack(from: unfinished)
-        operations += run.core.interruptSteps(under: node, at: run.now, isFinal: true).map(TurnOperation.init)
-        operations += run.core.removeNeedlessRollbacks(under: node).map(TurnOperation.deleteEntry)
+        operations += run.state.core.interruptSteps(under: node, at: run.now, isFinal: true).map(
+            TurnOperation.init)
+        operations += run.state.core.removeNeedlessRollbacks(under: node).map(TurnOperation.deleteEntry)
         let ended = scopes(of: fork, ended: true)
-        run.core.history.digest(branches: ended, at: node)
+        run.state.core.history.digest(branches: ended, at: node)
         let messageBytes = max(64, Self.failureBytesMax / max(1, outcomes.count))
         let records = zip(fork.request.branches, outcomes).map { branch, outcome in
             BranchRecord(name: branch.name, outcome: (outcome ?? .cancelled).truncated(to: messageBytes))
@@ -193,21 +195,21 @@ struct ForkRunner {
 
     private func resume(_ fork: Execution, with results: [BranchResult]) {
         // A command may have replaced the history while the record was being committed.
-        guard let node = run.core.history.node(named: fork.request.name, in: fork.request.scope) else {
+        guard let node = run.state.core.history.node(named: fork.request.name, in: fork.request.scope) else {
             return fork.call.lose()
         }
-        fork.call.resume(.success((results, node, run.core.history.rollbacksOfOpenSteps(under: node))))
+        fork.call.resume(.success((results, node, run.state.core.history.rollbacksOfOpenSteps(under: node))))
     }
 
     /// Cancels the tasks of a fork's branches, and makes their operations throw (W45).
     private func closeBranches(of node: Node) {
-        run.core.end(fork: node)
+        run.state.core.end(fork: node)
         for (_, branch) in run.state.forks.branches.sorted(by: { $0.key < $1.key })
-        where !run.core.history.isOpen(branch.scope) {
+        where !run.state.core.history.isOpen(branch.scope) {
             run.host.cancel(branch.task)
         }
-        run.state.positions.keepBranches { run.core.history.isOpen($0) }
-        run.execution.abort(run.core.closeBranches())
+        run.state.positions.keepBranches { run.state.core.history.isOpen($0) }
+        run.execution.abort(run.state.core.closeBranches())
         run.stops.forget(node)
     }
 

@@ -92,10 +92,10 @@ struct RunCalls {
     func takeAnswer(
         to number: UInt64, from source: PartitionID, _ reply: [UInt8], _ note: () -> TurnOperation
     ) -> Bool {
-        guard let call = run.core.history.waitingCall(partition: source.rawValue, number: number),
+        guard let call = run.state.core.history.waitingCall(partition: source.rawValue, number: number),
             case .call(let sent, let deadline, _) = call.operation
         else { return false }
-        let ticket = run.core.waits.first { _, wait in
+        let ticket = run.state.core.waits.first { _, wait in
             if case .answer = wait.goal { wait.node == call.node } else { false }
         }?.key
         let wait = ticket.flatMap(run.waits.end)

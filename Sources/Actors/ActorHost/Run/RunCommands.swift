@@ -35,7 +35,7 @@ struct RunCommands {
 
     /// - Returns: the reason if there is nothing to do.
     private func admit(_ command: RunCore.Command) throws(ActorError) -> String? {
-        switch run.core.verdict(on: command) {
+        switch run.state.core.verdict(on: command) {
         case .perform, .undoFirst: return nil
         case .nothingToDo(let reason): return reason
         case .notNow(let step):
@@ -61,7 +61,7 @@ struct RunCommands {
         if let reason = try admit(.pause) { return reason }
         try request.claimActor(false)
         run.steps.interrupt()
-        run.core.pause(request.steering.describe("paused"), at: run.now)
+        run.state.core.pause(request.steering.describe("paused"), at: run.now)
         run.host.record(request.confirm("the run was paused"))
         run.execution.close()
         run.host.touch()
@@ -72,7 +72,7 @@ struct RunCommands {
     func resume() throws -> String? {
         if let reason = try admit(.resume) { return reason }
         try request.claimActor(true)
-        run.core.resume(at: run.now)
+        run.state.core.resume(at: run.now)
         replay("the run was resumed")
         return nil
     }
@@ -81,19 +81,19 @@ struct RunCommands {
         let command: RunCore.Command =
             request.isFromRun ? .cancelByRun(undoing: undoing) : .cancel(undoing: undoing)
         if let reason = try admit(command) { return reason }
-        let compensates = run.core.verdict(on: command) == .undoFirst
+        let compensates = run.state.core.verdict(on: command) == .undoFirst
         try request.claimActor(compensates && !request.isFromRun)
         run.steps.interrupt(isFinal: true)
-        let interrupted = clause(for: InterruptedSteps(in: run.core.history.entries))
+        let interrupted = clause(for: InterruptedSteps(in: run.state.core.history.entries))
         let released = run.messages.releaseAll(ActorError.runEnded)
         if compensates {
-            run.core.cancelUndoing(request.steering.describe("cancelled"), at: run.now)
+            run.state.core.cancelUndoing(request.steering.describe("cancelled"), at: run.now)
             run.host.report(.unstalled)
             replay("the run will be rolled back and then cancelled" + interrupted, released)
         } else {
             let confirmation = request.confirm("the run was cancelled" + interrupted)
             run.execution.close()
-            run.core.end(.cancelled, nil, at: run.now)
+            run.state.core.end(.cancelled, nil, at: run.now)
             run.execution.recordEnd(released + confirmation)
         }
         return nil
@@ -114,21 +114,21 @@ struct RunCommands {
             } else {
                 "the run will retry \(places)"
             }
-        if run.core.record.status == .failed { try reset.resumeStreams(for: recovery) }
+        if run.state.core.record.status == .failed { try reset.resumeStreams(for: recovery) }
         return (reset.apply(recovery), detail)
     }
 
     private func recovery() throws -> RunRecovery? {
-        let (status, time) = (run.core.record.status, run.now.rawValue)
+        let (status, time) = (run.state.core.record.status, run.now.rawValue)
         guard status == .failed || status == .stalled else { return nil }
         try run.execution.loadHistory()
         guard status == .failed else {
             let person = request.steering.by.isEmpty ? "an operator" : request.steering.by
             let pardon = FailureRecord(type: "Recovered", message: "\(person) reset the step's attempts")
-            return run.core.history.forgivingCrashes(at: time, type: RunCore.processDied, by: pardon)
+            return run.state.core.history.forgivingCrashes(at: time, type: RunCore.processDied, by: pardon)
         }
         do throws(RecoveryRefusal) {
-            return try run.core.history.recovery(
+            return try run.state.core.history.recovery(
                 at: time,
                 isFailure: { if case .failure? = try? ReplyRecord.decode($0) { true } else { false } },
                 isQueued: run.host.queues.mailbox.holds)
@@ -139,9 +139,9 @@ struct RunCommands {
 
     func rewind(to step: String, isPreview: Bool) throws -> String? {
         // A preview interrupts nothing.
-        if !isPreview || run.core.onlyAttempt == nil, let reason = try admit(.rewind) { return reason }
+        if !isPreview || run.state.core.onlyAttempt == nil, let reason = try admit(.rewind) { return reason }
         try run.execution.loadHistory()
-        let entries = run.core.entriesIfInterrupted(at: run.now)
+        let entries = run.state.core.entriesIfInterrupted(at: run.now)
         let plan = try reset.plan(rewindTo: step, in: entries)
         var interrupted = InterruptedSteps(in: entries)
         interrupted.keep(plan.recovery.deleted)
@@ -161,14 +161,14 @@ struct RunCommands {
         if let input { try run.host.turns.validate { try run.host.kind.validate(input: input) } }
         try run.execution.loadHistory()
         let (entries, hasEnded) = (
-            run.core.entriesIfInterrupted(at: run.now), run.core.record.status.hasEnded
+            run.state.core.entriesIfInterrupted(at: run.now), run.state.core.record.status.hasEnded
         )
         let interrupted = InterruptedSteps(in: hasEnded ? [] : entries)
         let outcome =
             (input == nil ? "" : " with new input") + clause(for: interrupted) + childRunClause(for: entries)
         let command = PendingCommand(.restart(input: input), after: try rollbacks(of: interrupted))
         try request.claimActor(true)
-        if let parent = request.parent { run.core.link(to: parent, isNew: false) }
+        if let parent = request.parent { run.state.core.link(to: parent, isNew: false) }
         if !hasEnded { run.steps.interrupt(isFinal: true) }
         // The new run takes the messages that this one has not completed.
         let returned = hasEnded ? [] : run.messages.takeBack(from: run.forks.scopesUnderWay)
@@ -181,17 +181,19 @@ struct RunCommands {
         guard !command.rollbacks.isEmpty else {
             return replay("the run was \(outcome)", with: operations + (try reset.apply(command.action)))
         }
-        run.core.postpone(
+        run.state.core.postpone(
             command, "interrupted steps are compensated before the \(command.name)", at: run.now)
         replay("the run will be \(outcome); the interrupted steps are compensated first", with: operations)
     }
 
     /// The compensations that must run before a command discards these steps. A stalled run cannot run any.
     private func rollbacks(of interrupted: InterruptedSteps) throws(ActorError) -> Set<UInt64> {
-        guard !run.core.record.status.hasEnded, run.core.record.status != .stalled else { return [] }
-        let due = run.core.history.rollbacksOfOpenSteps(under: .root)
+        guard !run.state.core.record.status.hasEnded, run.state.core.record.status != .stalled else {
+            return []
+        }
+        let due = run.state.core.history.rollbacksOfOpenSteps(under: .root)
         let paths = Set(interrupted.entries.map(\.path.components))
-        let rollbacks = run.core.history.entries.filter {
+        let rollbacks = run.state.core.history.entries.filter {
             due.contains($0.sequence) && paths.contains(Array($0.path.components.dropLast()))
         }
         guard rollbacks.isEmpty || run.host.formatVersion >= .v3 else {
@@ -203,7 +205,7 @@ struct RunCommands {
     // MARK: Describing the outcome
 
     private func clause(for steps: InterruptedSteps) -> String {
-        steps.clause(run: run.host.runName(run.core.record.life), run.core.record.life)
+        steps.clause(run: run.host.runName(run.state.core.record.life), run.state.core.record.life)
     }
 
     /// Tells the operator what happens to child runs if a `start` among these entries is executed again.
@@ -249,7 +251,7 @@ struct RunReset {
 
     fileprivate func plan(rewindTo step: String, in entries: [HistoryEntry]) throws -> RunRewind {
         // The run's own history also has nodes for operations that have no entry.
-        var history = run.core.record.emptyCore
+        var history = run.state.core.record.emptyCore
         history.restore(all: entries)
         do throws(RewindRefusal) {
             return try history.rewind(to: step, at: run.now.rawValue, isQueued: run.host.queues.mailbox.holds)
@@ -260,20 +262,20 @@ struct RunReset {
     fileprivate func apply(_ action: PendingCommand.Action) throws -> [TurnOperation] {
         switch action {
         case .rewind(let step):
-            let rewind = try plan(rewindTo: step, in: run.core.history.entries)
+            let rewind = try plan(rewindTo: step, in: run.state.core.history.entries)
             try resumeStreams(for: rewind.recovery)
             run.execution.close()
-            run.core.noteRewind()
+            run.state.core.noteRewind()
             return apply(rewind.recovery) + rewind.returned.map { run.messages.putBack($0) }
         case .restart(let input):
             run.execution.close()
             var operations: [TurnOperation] = []
             // Only one previous run is kept.
-            if case let first = run.core.record.life.firstSequence, first > 1 {
+            if case let first = run.state.core.record.life.firstSequence, first > 1 {
                 let (from, through) = (TurnOperation.itemID(0), TurnOperation.itemID(first - 1))
                 operations.append(.deleteRange(.history, from: from, through: through))
             }
-            run.state.commands.previousEntries = run.core.restart(at: run.now)
+            run.state.commands.previousEntries = run.state.core.restart(at: run.now)
             if let input {
                 run.state.input = input
                 operations.append(.set(.input, input))
@@ -287,12 +289,12 @@ struct RunReset {
 
     /// Continues the streams that ended with the run, and abandons the attempts that will run again.
     fileprivate func resumeStreams(for recovery: RunRecovery) throws {
-        let discarded = run.core.history.entries.lazy.filter { recovery.deleted.contains($0.sequence) }
+        let discarded = run.state.core.history.entries.lazy.filter { recovery.deleted.contains($0.sequence) }
         try run.host.streams.runResumed(discarding: Set(discarded.map(\.path.description)), run.host)
     }
 
     fileprivate func apply(_ recovery: RunRecovery) -> [TurnOperation] {
-        run.core.apply(recovery, at: run.now)
+        run.state.core.apply(recovery, at: run.now)
         run.host.report(.unstalled)
         for number in recovery.retaken { run.host.queues.remove(number) }
         return recovery.changed.map(TurnOperation.init)

@@ -11,6 +11,7 @@ import WorkflowCore
 ///
 /// Sound to share: except for `positions`, it is used only on the shard's thread.
 final class RunState: @unchecked Sendable {
+    // Use the core directly: Swift 6.3 miscompiles a `_read` accessor for it in debug builds.
     // Each step accesses the core some twenty times. Debug builds check that accesses do not overlap.
     #if !DEBUG
     @exclusivity(unchecked)
@@ -42,11 +43,6 @@ struct RunContext: Sendable {
 
     let host: any RunHost
     let state: RunState
-
-    var core: RunCore {
-        @_transparent _read { yield state.core }
-        @_transparent nonmutating _modify { yield &state.core }
-    }
 
     var now: Timestamp { host.now }
     var execution: RunExecution { RunExecution(run: self) }
@@ -94,7 +90,7 @@ struct RunContext: Sendable {
         try await operation { $0.resume(.success(try body())) }
     }
 
-    func isOpen(_ scope: Node) -> Bool { !core.isClosed && core.history.isOpen(scope) }
+    func isOpen(_ scope: Node) -> Bool { !state.core.isClosed && state.core.history.isOpen(scope) }
 
     func requireOpen(_ scope: Node) throws(RunClosed) { if !isOpen(scope) { throw RunClosed() } }
 
@@ -113,20 +109,21 @@ struct RunContext: Sendable {
         _ name: String, _ kind: OperationKind, in scope: Node
     ) throws(RunClosed) -> (node: Node, recorded: HistoryOperation?) {
         try requireOpen(scope)
-        if core.history.entryCount >= host.options.historyMax, core.history.unvisitedEntries == 0 {
+        if state.core.history.entryCount >= host.options.historyMax, state.core.history.unvisitedEntries == 0
+        {
             throw stall(
                 """
-                the history has reached the kind's limit of \(core.history.entryCount) operations \
+                the history has reached the kind's limit of \(state.core.history.entryCount) operations \
                 (historyMax); use a loop
                 """)
         }
         let place: (node: Node, recorded: HistoryOperation?)
-        do { place = try core.history.visit(.name(name), kind: kind, in: scope) } catch {
+        do { place = try state.core.history.visit(.name(name), kind: kind, in: scope) } catch {
             // Replay-only code repeats a name if it catches the error that ends it and tries again.
-            let isRepeat = error.reason == .nameReused && core.history.isReplayOnly(scope)
+            let isRepeat = error.reason == .nameReused && state.core.history.isReplayOnly(scope)
             throw isRepeat && execution.toleratesCallAfterEnd() ? RunClosed() : stall(error.description)
         }
-        guard core.history.mayVisit(place.node, place.recorded) else { throw RunClosed() }
+        guard state.core.history.mayVisit(place.node, place.recorded) else { throw RunClosed() }
         publishPosition(at: place.node)
         return place
     }
@@ -134,12 +131,12 @@ struct RunContext: Sendable {
     /// Ends a scope. Stalls the run if the history has operations in it that the code did not reach.
     func leave(_ scope: Node) throws(RunClosed) {
         try requireOpen(scope)
-        do { try core.history.leave(scope) } catch { throw stall(error.description) }
+        do { try state.core.history.leave(scope) } catch { throw stall(error.description) }
     }
 
     /// Adds the outcome of an operation to the history, and returns the operation that stores it.
     func entry(_ operation: HistoryOperation, at node: Node) -> TurnOperation {
-        put(core.note(operation, at: node, now), at: node)
+        put(state.core.note(operation, at: node, now), at: node)
     }
 
     /// Returns the operation that stores an entry which the core has added.
@@ -150,14 +147,14 @@ struct RunContext: Sendable {
 
     /// Notes that the code has left a scope whose end is already recorded.
     func pass(_ scope: Node) {
-        core.history.pass(scope)
+        state.core.history.pass(scope)
         publishPosition(at: scope)
     }
 
     func publishPosition(at node: Node) {
-        let branch = core.history.branch(of: node)
+        let branch = state.core.history.branch(of: node)
         state.positions.set(
-            (core.history.passedAt(in: branch), core.history.inputDigest(in: branch)), of: branch)
+            (state.core.history.passedAt(in: branch), state.core.history.inputDigest(in: branch)), of: branch)
     }
 }
 

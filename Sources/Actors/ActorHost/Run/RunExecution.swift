@@ -30,45 +30,47 @@ struct RunExecution {
 
     /// Whether the run has ended, is paused or stalled, or belongs to a parked actor.
     var isStopped: Bool {
-        run.core.record.status.hasEnded || run.core.record.status.standsStill || host.isParked
+        run.state.core.record.status.hasEnded || run.state.core.record.status.standsStill || host.isParked
     }
 
     // MARK: Starting
 
     /// Makes the idempotency keys of a run that is about to start depend on its input.
     func digestInput() {
-        if let input = run.state.input, host.formatVersion >= .v3 { run.core.digest(input: input) }
+        if let input = run.state.input, host.formatVersion >= .v3 { run.state.core.digest(input: input) }
     }
 
     /// Reads the history unless it is in memory. An actor whose run has ended wakes without it.
     func loadHistory() throws {
-        if run.core.history.entryCount == 0 { run.core.history.restore(all: try host.storedHistory()) }
+        if run.state.core.history.entryCount == 0 {
+            run.state.core.history.restore(all: try host.storedHistory())
+        }
     }
 
     func wake(hasStalledHere: Bool, _ wakeHook: () -> Void) {
-        let status = run.core.record.status
+        let status = run.state.core.record.status
         let hasCrashed = host.durability.wake == .interrupted && !status.hasEnded
-        if status == .stalled && hasStalledHere || status == .paused { run.core.stay() }
-        if !run.core.isClosed, !status.hasEnded { run.catchUp.beginIfLate() }
+        if status == .stalled && hasStalledHere || status == .paused { run.state.core.stay() }
+        if !run.state.core.isClosed, !status.hasEnded { run.catchUp.beginIfLate() }
         // The migrations get a record of their own, because each record has a size limit.
         if !host.commit.isEmpty { host.record([]) }
         if hasCrashed {
             // The crash is counted durably before the code runs, because it may end the process again (W13).
-            run.core.isChanged = true
+            run.state.core.isChanged = true
             host.record([]) { host.whenFree { if run.state.execution.task == nil { start() } } }
         }
         wakeHook()
-        if run.core.record.status.hasEnded || run.core.isClosed { return host.arm() }
+        if run.state.core.record.status.hasEnded || run.state.core.isClosed { return host.arm() }
         if !hasCrashed { start() }
     }
 
     /// Executes the code from its beginning. Recorded operations return their stored results (W2, W5).
     func start() {
-        guard !run.core.isClosed else { return }
+        guard !run.state.core.isClosed else { return }
         guard !isPausedByNode else { return pauseAtStart() }
-        run.core.begin()
-        if host.settings.rehearsal != nil { run.core.history.replayOnly() }
-        run.state.execution.name = host.runName(run.core.record.life)
+        run.state.core.begin()
+        if host.settings.rehearsal != nil { run.state.core.history.replayOnly() }
+        run.state.execution.name = host.runName(run.state.core.record.life)
         run.publishPosition(at: .root)
         let (instance, driver) = (host.instance, WorkflowDriver(run, runName: run.state.execution.name))
         run.state.execution.task = Task(executorPreference: host) {
@@ -82,13 +84,14 @@ struct RunExecution {
     /// Whether the node was started with `--pause` for this kind, and no command has overridden that since.
     private var isPausedByNode: Bool {
         guard let since = host.pausedSince else { return false }
-        return run.core.record.steering.last.map { $0.command == "pause" || $0.time < since.rawValue } ?? true
+        return run.state.core.record.steering.last.map { $0.command == "pause" || $0.time < since.rawValue }
+            ?? true
     }
 
     private func pauseAtStart() {
         let reason = "the node was started with --pause"
-        run.core.pause(reason, at: run.now)
-        run.core.note(SteeringRecord(time: run.now.rawValue, by: "", command: "pause", outcome: reason))
+        run.state.core.pause(reason, at: run.now)
+        run.state.core.note(SteeringRecord(time: run.now.rawValue, by: "", command: "pause", outcome: reason))
         host.record([])
         close()
         host.arm()
@@ -97,7 +100,7 @@ struct RunExecution {
     /// Records a change of the run's history or status, and executes the code again.
     /// - Parameter hasCode: false if the actor was loaded without its code; its next activation replays.
     func recordAndReplay(_ change: RunChange, hasCode: Bool = true) {
-        run.core.comeAgain()
+        run.state.core.comeAgain()
         host.record(change)
         guard hasCode else { return }
         replay()
@@ -108,7 +111,7 @@ struct RunExecution {
     func replay() {
         close()
         guard !run.state.execution.isAbandoned else { return host.report(.needsReactivation) }
-        run.core.comeAgain()
+        run.state.core.comeAgain()
         run.state.execution.replays += 1
         run.state.execution.isReplayAwaited = true
         run.state.execution.callsAfterEnd = 0
@@ -121,7 +124,7 @@ struct RunExecution {
                 run.state.execution.isReplayAwaited = false
                 run.compensations.removeAll()
                 run.state.positions.keepBranches { _ in false }
-                run.core.reopen()
+                run.state.core.reopen()
                 run.catchUp.begin()
                 start()
             }
@@ -132,11 +135,11 @@ struct RunExecution {
 
     private func codeReturned(_ result: Result<[UInt8], any Error>) {
         if let report = host.settings.rehearsal { return report(incompatibility(of: result)) }
-        guard !run.core.isClosed else { return }
-        if let failure = run.core.unwinding { return unwind(because: failure) }
+        guard !run.state.core.isClosed else { return }
+        if let failure = run.state.core.unwinding { return unwind(because: failure) }
         switch result {
         case .success(let output):
-            do throws(Divergence) { try run.core.history.leaveRun() } catch {
+            do throws(Divergence) { try run.state.core.history.leaveRun() } catch {
                 return stall(error.description)
             }
             guard output.count <= RunRecord.outputBytesMax else {
@@ -147,23 +150,23 @@ struct RunExecution {
                     \(RunRecord.outputBytesMax)
                     """)
             }
-            run.core.complete(with: output == Payload.null.bytes ? nil : output, at: run.now)
+            run.state.core.complete(with: output == Payload.null.bytes ? nil : output, at: run.now)
             // A finished task keeps its stack for as long as it is referenced.
             run.state.execution.task = nil
             run.steps.releaseMemory()
             recordEnd()
         case .failure(let error):
             if error is RunClosed { return }
-            do throws(Divergence) { try run.core.history.leaveRun() } catch let divergence {
+            do throws(Divergence) { try run.state.core.history.leaveRun() } catch let divergence {
                 return stall("the run threw \(type(of: error)); \(divergence)")
             }
             let released = run.messages.releaseAll(error)
             let failure = host.turns.failureRecord(of: error)
-            guard run.core.history.rollbacks(under: .root).isEmpty else {
+            guard run.state.core.history.rollbacks(under: .root).isEmpty else {
                 unwind(because: failure)
                 return host.record(released)
             }
-            run.core.end(.failed, failure, at: run.now)
+            run.state.core.end(.failed, failure, at: run.now)
             recordEnd(released)
         }
     }
@@ -171,26 +174,26 @@ struct RunExecution {
     /// The result of a replay check: why the code is incompatible with the history, or nil.
     private func incompatibility(of result: Result<[UInt8], any Error>) -> String? {
         // This replay only registers compensations, and ends where the run failed.
-        if run.core.unwinding != nil { return nil }
-        do throws(Divergence) { try run.core.history.leaveRun() } catch { return error.description }
+        if run.state.core.unwinding != nil { return nil }
+        do throws(Divergence) { try run.state.core.history.leaveRun() } catch { return error.description }
         // The code may have wrapped the error that ends it at the end of the history.
-        guard case .failure(let error) = result, !run.core.history.isAtEnd else { return nil }
+        guard case .failure(let error) = result, !run.state.core.history.isAtEnd else { return nil }
         let failure = host.turns.failureRecord(of: error)
         return "the run would fail: \(failure.type): \(failure.message)"
     }
 
     /// Runs the compensations, and then ends the run or performs the command that waited for them.
     private func unwind(because failure: FailureRecord) {
-        run.core.unwind(because: failure)
-        let selection = run.core.record.pendingCommand?.rollbacks
+        run.state.core.unwind(because: failure)
+        let selection = run.state.core.record.pendingCommand?.rollbacks
         run.state.execution.task = Task(executorPreference: host) {
             do { try await run.compensations.undo(.root, among: selection, inCode: false) } catch { return }
             host.onShard {
-                guard !run.core.isClosed else { return }
-                if let command = run.core.record.pendingCommand {
+                guard !run.state.core.isClosed else { return }
+                if let command = run.state.core.record.pendingCommand {
                     return RunReset(run: run).perform(command)
                 }
-                run.core.endUnwinding(at: run.now)
+                run.state.core.endUnwinding(at: run.now)
                 recordEnd()
             }
         }
@@ -198,11 +201,12 @@ struct RunExecution {
 
     /// Records that the run has ended permanently (W6), together with its hook and `change`.
     func recordEnd(_ change: RunChange = RunChange()) {
-        let failure = run.core.record.status == .failed ? run.core.record.failure : nil
-        let hook = run.core.record.status == .cancelled ? onCancel() : failure.map { onFailure(.run, $0) }
-        let ended = run.core.record
+        let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
+        let hook =
+            run.state.core.record.status == .cancelled ? onCancel() : failure.map { onFailure(.run, $0) }
+        let ended = run.state.core.record
         // A kind without a workflow completes at once, and its streams stay open.
-        if ended.status != .completed || run.core.history.entryCount > 0 {
+        if ended.status != .completed || run.state.core.history.entryCount > 0 {
             host.streams.runEnded(StreamEnd(ended.status), host)
         }
         run.compensations.removeAll()
@@ -227,9 +231,11 @@ struct RunExecution {
     private func onCancel() -> RecordableTurn? {
         guard host.kind.handlesCancellation else { return nil }
         let cancellation = RunCancellation(
-            requestedBy: run.core.record.steering.last { $0.command == "cancel" }?.by ?? "",
-            isRolledBack: run.core.record.failure != nil,
-            interruptedSteps: InterruptedSteps(in: run.core.history.entries).entries.map { "\($0.path)" })
+            requestedBy: run.state.core.record.steering.last { $0.command == "cancel" }?.by ?? "",
+            isRolledBack: run.state.core.record.failure != nil,
+            interruptedSteps: InterruptedSteps(in: run.state.core.history.entries).entries.map {
+                "\($0.path)"
+            })
         return performHook("onCancel") { try host.instance.cancel(cancellation, now: run.now) }
     }
 
@@ -248,7 +254,7 @@ struct RunExecution {
     func stall(_ reason: String, cause: (any Error)? = nil, isQuarantined: Bool = false) {
         host.settings.rehearsal?(reason)
         run.steps.interrupt()
-        run.core.stall(reason, isQuarantined: isQuarantined, at: run.now)
+        run.state.core.stall(reason, isQuarantined: isQuarantined, at: run.now)
         host.logger.error("the run of \(host.address) is stalled: \(reason)")
         host.report(.stalled(cause: cause))
         host.record([])
@@ -260,8 +266,8 @@ struct RunExecution {
     // MARK: Closing
 
     func close(isCancelled: Bool = true) {
-        guard !run.core.isClosed else { return }
-        abort(run.core.close())
+        guard !run.state.core.isClosed else { return }
+        abort(run.state.core.close())
         run.compensations.removeAll()
         if isCancelled { tasks.forEach(host.cancel) }
     }
@@ -276,7 +282,7 @@ struct RunExecution {
     func desert() {
         for call in host.calls.all { _ = call.end() }
         // The calls have ended, so this does not resume them.
-        abort(run.core.close(), cancelsEffects: false)
+        abort(run.state.core.close(), cancelsEffects: false)
     }
 
     private static let callsAfterEndMax = 16
@@ -291,7 +297,7 @@ struct RunExecution {
     /// Whether to leave a call suspended, because the closed code catches every error and would retry for
     /// ever.
     func abandonsCode() -> Bool {
-        guard run.core.isClosed else { return false }
+        guard run.state.core.isClosed else { return false }
         run.state.execution.callsAfterEnd += 1
         // Each branch may legitimately call once more.
         let excess = run.state.execution.callsAfterEnd - Self.callsAfterEndMax - run.forks.taskCount

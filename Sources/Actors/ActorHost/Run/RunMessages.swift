@@ -34,7 +34,7 @@ struct RunMessages {
         let took = { (messages: [TakenMessage]) in
             stoppable.map(run.stops.block)
             let removed = run.host.settings.rules.contains(.takenWithRecord) ? messages : []
-            if run.host.formatVersion >= .v3 { run.core.history.digest(messages, at: node) }
+            if run.host.formatVersion >= .v3 { run.state.core.history.digest(messages, at: node) }
             let entry = run.entry(.next(deadline: deadline, taken: messages), at: node)
             run.host.record([entry] + removed.map { .deleteMessage($0.number) })
             run.waits.afterRecord { call.resume(.success((node, messages))) }
@@ -87,7 +87,7 @@ struct RunMessages {
 
     /// The waits for messages, oldest first.
     private var waits: [Wait] {
-        run.core.waits.compactMap { ticket, wait -> Wait? in
+        run.state.core.waits.compactMap { ticket, wait -> Wait? in
             guard case .message(let queues, let limit) = wait.goal else { return nil }
             return (ticket, wait.node, queues, limit, run.waits.selector(of: ticket))
         }.sorted { $0.ticket < $1.ticket }
@@ -122,7 +122,7 @@ struct RunMessages {
     }
 
     private func offer(to waits: [Wait], horizon: Timestamp?) {
-        for (ticket, node, names, limit, selector) in waits where run.core.waits[ticket] != nil {
+        for (ticket, node, names, limit, selector) in waits where run.state.core.waits[ticket] != nil {
             queues.expire(in: names, run.host)
             if let horizon, queues.mailbox.firstAvailability(in: names) ?? .max > horizon.rawValue {
                 continue
@@ -153,7 +153,7 @@ struct RunMessages {
     /// When the first ready message arrived that one of the waits may take.
     var firstArrival: UInt64? {
         let mailbox = queues.mailbox
-        return run.core.waits.flatMap { ticket, wait -> [UInt64] in
+        return run.state.core.waits.flatMap { ticket, wait -> [UInt64] in
             guard case .message(let names, _) = wait.goal else { return [] }
             if let selector = run.waits.selector(of: ticket) {
                 return selector.firstArrival(in: mailbox).map { [$0] } ?? []
@@ -173,7 +173,7 @@ struct RunMessages {
     }
 
     func requireTaken(_ message: TakenMessage, at node: Node, by branch: Node) throws {
-        if run.core.history.branch(of: node) != branch {
+        if run.state.core.history.branch(of: node) != branch {
             throw MessageOfAnotherBranch(number: message.number)
         }
     }
@@ -193,7 +193,7 @@ struct RunMessages {
 
     /// Visits the entry that records the completion of a message; nil if this execution has done so already.
     func completionPlace(_ node: Node, _ index: Int) -> (node: Node, recorded: HistoryOperation?)? {
-        try? run.core.history.visit(.iteration(UInt64(index)), kind: .completion, in: node)
+        try? run.state.core.history.visit(.iteration(UInt64(index)), kind: .completion, in: node)
     }
 
     // MARK: Releasing
@@ -206,7 +206,7 @@ struct RunMessages {
 
     /// Returns the messages of cancelled scopes to their queues, without counting a delivery (W42).
     func takeBack(from scopes: [Node]) -> [TurnOperation] {
-        scopes.flatMap { run.core.history.takenMessages(in: $0) }.flatMap { node, index, message in
+        scopes.flatMap { run.state.core.history.takenMessages(in: $0) }.flatMap { node, index, message in
             settle(message, node, index).map { [$0, putBack(message)] } ?? []
         }
     }
@@ -239,7 +239,7 @@ struct RunMessages {
     private func release(_ scope: Node, _ error: any Error, mayRedeliver: Bool) -> RunChange {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
-        for (node, index, message) in run.core.history.takenMessages(in: scope) {
+        for (node, index, message) in run.state.core.history.takenMessages(in: scope) {
             guard queues.staysOpen(message, run.host), let settled = settle(message, node, index) else {
                 continue
             }

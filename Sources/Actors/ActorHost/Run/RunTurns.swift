@@ -20,8 +20,8 @@ struct RunTurns {
         do {
             if let (message, next, index) = request.answering {
                 try run.messages.requireTaken(
-                    message, at: next, by: run.core.history.branch(of: request.scope))
-                if run.core.history.isVisited(.iteration(UInt64(index)), in: next) {
+                    message, at: next, by: run.state.core.history.branch(of: request.scope))
+                if run.state.core.history.isVisited(.iteration(UInt64(index)), in: next) {
                     throw MessageAlreadyCompleted(number: message.number)
                 }
             }

@@ -38,7 +38,7 @@ struct RunWaits {
     func add(
         _ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, _ wait: Wait
     ) -> RunCore.Ticket {
-        let ticket = run.core.wait(for: goal, at: node, until: deadline)
+        let ticket = run.state.core.wait(for: goal, at: node, until: deadline)
         run.state.waits.open[ticket] = wait
         return ticket
     }
@@ -47,7 +47,7 @@ struct RunWaits {
 
     /// Removes a wait; nil if it has ended already.
     func end(_ ticket: RunCore.Ticket) -> Wait? {
-        run.core.endWait(ticket) ? run.state.waits.open.removeValue(forKey: ticket) : nil
+        run.state.core.endWait(ticket) ? run.state.waits.open.removeValue(forKey: ticket) : nil
     }
 
     /// Makes waits throw, because their code is closed.
@@ -76,26 +76,26 @@ struct RunWaits {
 
     /// Stalls a run whose history has a timeout where the code has none.
     func stallForMissingTimeout(at node: WorkflowCore.Node) -> RunClosed {
-        let path = run.core.history.path(of: node)
+        let path = run.state.core.history.path(of: node)
         return run.stall(
             "the history records a timeout at \"\(path)\", but the code waits there without a timeout")
     }
 
     // MARK: Timers
 
-    var nextEvent: UInt64? { run.core.nextEvent(visible: run.messages.nextVisibility) }
+    var nextEvent: UInt64? { run.state.core.nextEvent(visible: run.messages.nextVisibility) }
 
     func nextDeadline() -> UInt64 {
         run.catchUp.continueIfReady()
         let due =
             run.state.catchUp?.deadline ?? min(nextEvent ?? .max, run.host.scheduleTimer?.rawValue ?? .max)
-        return min(due, run.core.nextTimeout ?? .max)
+        return min(due, run.state.core.nextTimeout ?? .max)
     }
 
     func endDue(at time: Timestamp) -> Timestamp? {
         guard let horizon = run.catchUp.horizon(at: time) else { return nil }
         run.messages.offer(availableAt: run.state.catchUp == nil ? nil : horizon)
-        for ticket in run.core.dueWaits(at: horizon) where run.core.endWait(ticket) {
+        for ticket in run.state.core.dueWaits(at: horizon) where run.state.core.endWait(ticket) {
             if let wait = run.state.waits.open.removeValue(forKey: ticket) {
                 wait.due()
             } else {

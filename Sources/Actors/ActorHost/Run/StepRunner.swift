@@ -44,10 +44,10 @@ struct StepRunner {
         }
         if case .step(.uncommitted(let value, _), _, _, _) = recorded {
             // The step stalled after its effect, so only its commit turn runs again.
-            let ticket = run.core.reopenForCommit(node, in: request.scope, request.retry)
+            let ticket = run.state.core.reopenForCommit(node, in: request.scope, request.retry)
             return finish(open(request, at: node, ticket, continuation), value, .recorded(value))
         }
-        let (ticket, move) = run.core.open(
+        let (ticket, move) = run.state.core.open(
             node, in: request.scope, request.retry, isRollback: request.isRollback,
             compensatesFailure: request.compensatesFailure, recorded: recorded, isHeld: run.host.holdsSteps,
             at: run.now)
@@ -94,7 +94,7 @@ struct StepRunner {
     /// Continues a step whose retry delay is over.
     func proceed(_ ticket: RunCore.Ticket) {
         guard let step = run.state.steps.open[ticket],
-            let move = run.core.proceed(ticket, isHeld: run.host.holdsSteps, at: run.now)
+            let move = run.state.core.proceed(ticket, isHeld: run.host.holdsSteps, at: run.now)
         else { return }
         perform(move, of: step)
     }
@@ -102,7 +102,7 @@ struct StepRunner {
     /// Starts the attempts that were held by a handover or by `StopGate`.
     func beginHeld() {
         guard run.host.isAwake, !run.host.holdsSteps else { return }
-        for (ticket, move) in run.core.release(at: run.now) {
+        for (ticket, move) in run.state.core.release(at: run.now) {
             if let step = run.state.steps.open[ticket] { perform(move, of: step) }
         }
     }
@@ -138,9 +138,11 @@ struct StepRunner {
 
     /// Starts an attempt when a record is committed, unless the step is held or closed by then.
     private func launch(_ step: StepExecution, after commit: (@escaping () -> Void) -> Void) {
-        run.core.awaitCommit(step.ticket)
+        run.state.core.awaitCommit(step.ticket)
         commit {
-            guard run.core.mayBegin(step.ticket, isHeld: run.host.holdsSteps || run.stops.blocks(step.node))
+            guard
+                run.state.core.mayBegin(
+                    step.ticket, isHeld: run.host.holdsSteps || run.stops.blocks(step.node))
             else { return }
             schedule(step, by: run.host.executor.post)
         }
@@ -159,7 +161,7 @@ struct StepRunner {
 
     /// - Parameter post: runs a closure after the thread's current work.
     private func schedule(_ step: StepExecution, by post: (@escaping @Sendable () -> Void) -> Void) {
-        let number = run.core.beginAttempt(step.ticket, at: run.now)
+        let number = run.state.core.beginAttempt(step.ticket, at: run.now)
         (step.attempt, step.isRunning, step.hasHeartbeat, step.handoverDelay) = (number, true, false, .zero)
         run.host.report(.attemptStarted)
         // The effect may block its thread, which must not hold up the callers on this stack.
@@ -197,21 +199,21 @@ struct StepRunner {
 
     /// Describes an attempt of the step or the compensation at a node.
     func attempt(_ number: UInt64, at node: WorkflowCore.Node) -> StepAttempt {
-        let name = run.core.record.life.stepName(
-            run.state.execution.name, run.core.history.sequence(of: node))
+        let name = run.state.core.record.life.stepName(
+            run.state.execution.name, run.state.core.history.sequence(of: node))
         return StepAttempt(
-            run: run.core.history.inputDigest(ofStep: node).qualifying(name),
-            path: run.core.history.path(of: node), number: Int(clamping: number), of: run.host.address)
+            run: run.state.core.history.inputDigest(ofStep: node).qualifying(name),
+            path: run.state.core.history.path(of: node), number: Int(clamping: number), of: run.host.address)
     }
 
     /// Whether an attempt is running and its outcome is still needed.
     func isRunning(_ step: StepExecution, _ number: UInt64) -> Bool {
-        step.isRunning && step.attempt == number && !run.core.isClosed
+        step.isRunning && step.attempt == number && !run.state.core.isClosed
     }
 
     func startTimeout(of step: StepExecution) {
         guard let timeout = step.request.timeout, isRunning(step, step.attempt) else { return }
-        run.core.limitAttempt(step.ticket, to: timeout)
+        run.state.core.limitAttempt(step.ticket, to: timeout)
         run.host.arm()
     }
 
@@ -219,7 +221,7 @@ struct StepRunner {
     func heartbeat(of step: StepExecution, _ number: UInt64) {
         guard let timeout = step.request.timeout, isRunning(step, number) else { return }
         step.hasHeartbeat = true
-        run.core.limitAttempt(step.ticket, to: timeout, since: run.now)
+        run.state.core.limitAttempt(step.ticket, to: timeout, since: run.now)
     }
 
     // MARK: Success
@@ -257,7 +259,7 @@ struct StepRunner {
 
     /// Records the result of a step together with its commit turn and its compensation.
     private func finish(_ step: StepExecution, _ bytes: [UInt8], _ result: OperationResult) {
-        run.core.endAttempt(step.ticket)
+        run.state.core.endAttempt(step.ticket)
         var turn = RecordableTurn()
         if let commitTurn = step.request.commit {
             do {
@@ -300,7 +302,7 @@ struct StepRunner {
     private func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
         run.state.steps.open[step.ticket] = nil
         if step.streamWriter != nil { emitter.end(step, state.keepsResult ? nil : .failed) }
-        let entry = run.core.end(step.ticket, state, at: run.now)
+        let entry = run.state.core.end(step.ticket, state, at: run.now)
         run.publishPosition(at: step.node)
         return entry
     }
@@ -309,7 +311,7 @@ struct StepRunner {
 
     private func attemptThrew(_ step: StepExecution, _ error: any Error) {
         let host = run.host
-        run.core.endAttempt(step.ticket)
+        run.state.core.endAttempt(step.ticket)
         let failure = host.turns.failureRecord(of: error)
         step.unstoredResult = (error as? UnstorableResult).map { .fresh($0.value) }
         let advice = (error as? any RetryAdvising).map { error in host.enter(.value) { error.retryAdvice } }
@@ -326,7 +328,7 @@ struct StepRunner {
     ) {
         run.host.report(.attemptFailed)
         emitter.end(step, .failed)
-        let move = run.core.fail(
+        let move = run.state.core.fail(
             step.ticket, failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
             chance: run.host.random, at: run.now)
         if let move { perform(move, of: step) }
@@ -334,7 +336,7 @@ struct StepRunner {
 
     /// Fails the attempts whose timeout has passed.
     func timeOut(at time: Timestamp) {
-        for ticket in run.core.overdueSteps(at: time) {
+        for ticket in run.state.core.overdueSteps(at: time) {
             guard let step = run.state.steps.open[ticket], step.isRunning else { continue }
             abandonAttempt(of: step)
             let message =
@@ -362,10 +364,10 @@ struct StepRunner {
 
     /// Logs a step that keeps failing. The first two failures are not worth a message.
     private func logRetry(of step: StepExecution) {
-        guard let progress = run.core.steps[step.ticket], let last = progress.failures.last?.failure,
+        guard let progress = run.state.core.steps[step.ticket], let last = progress.failures.last?.failure,
             progress.attempts >= 3
         else { return }
-        let (path, address) = (run.core.history.path(of: step.node), run.host.address)
+        let (path, address) = (run.state.core.history.path(of: step.node), run.host.address)
         let message = """
             step "\(path)" of \(address) failed on attempt \(progress.attempts); retrying in \
             \(Timestamp(rawValue: progress.retryAt).since(run.now)): \(last.type): \(last.message)
@@ -390,10 +392,10 @@ struct StepRunner {
             failure.value = nil
             state = .uncommitted(value: result.bytes, failure)
         }
-        guard let progress = run.core.steps[step.ticket], let entry = end(step, state) else { return }
+        guard let progress = run.state.core.steps[step.ticket], let entry = end(step, state) else { return }
         let value = result?.value ?? step.unstoredResult
         let undoing = value != nil || step.request.rollsBackFailure ? run.compensations.add(step, value) : []
-        let path = run.core.history.path(of: step.node)
+        let path = run.state.core.history.path(of: step.node)
         let subject: RunFailure.Subject =
             step.request.isRollback
             ? .rollback(of: "\(HistoryPath(path.components.dropLast()))") : .step("\(path)")
@@ -410,7 +412,8 @@ struct StepRunner {
         _ failures: [AttemptRecord] = []
     ) -> StepFailure {
         StepFailure(
-            step: run.core.history.path(of: node).description, type: failure.type, message: failure.message,
+            step: run.state.core.history.path(of: node).description, type: failure.type,
+            message: failure.message,
             attempts: Int(clamping: attempts), timedOut: timedOut,
             history: failures.map { "\($0.failure.type): \($0.failure.message)" }, value: failure.value)
     }
@@ -423,8 +426,8 @@ struct StepRunner {
         for step in running.sorted(by: { $0.ticket < $1.ticket }) {
             emitter.end(step, isFinal ? .cancelled : .interrupted)
         }
-        var operations = run.core.interrupt(at: run.now, isFinal: isFinal).map(TurnOperation.init)
-        operations += run.core.removeNeedlessRollbacks(under: .root).map(TurnOperation.deleteEntry)
+        var operations = run.state.core.interrupt(at: run.now, isFinal: isFinal).map(TurnOperation.init)
+        operations += run.state.core.removeNeedlessRollbacks(under: .root).map(TurnOperation.deleteEntry)
         run.host.addToCommit(operations)
     }
 

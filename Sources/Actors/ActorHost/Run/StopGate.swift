@@ -19,7 +19,7 @@ struct StopGate {
 
     func blocks(_ scope: Node) -> Bool {
         !run.state.stops.blocked.isEmpty
-            && run.state.stops.blocked.contains { run.core.history.contains(scope, in: $0) }
+            && run.state.stops.blocked.contains { run.state.core.history.contains(scope, in: $0) }
     }
 
     func block(_ fork: Node) { run.state.stops.blocked.insert(fork) }
@@ -36,8 +36,8 @@ struct StopGate {
 
     /// Calls `start` now or when the scope is unblocked. If the scope is cancelled first, the call throws.
     func whenAllowed(_ name: String, in scope: Node, _ call: OpenCall, _ start: @escaping () -> Void) {
-        guard blocks(scope), run.isOpen(scope), !run.core.history.isReplayOnly(scope),
-            run.core.history.node(named: name, in: scope) == nil
+        guard blocks(scope), run.isOpen(scope), !run.state.core.history.isReplayOnly(scope),
+            run.state.core.history.node(named: name, in: scope) == nil
         else { return start() }
         let wait = RunWaits.Wait(call: call, due: { whenAllowed(name, in: scope, call, start) })
         run.state.stops.waiting.append(run.waits.add(.sleep, at: scope, until: nil, wait))

@@ -141,6 +141,6 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func release(_ child: ActorAddress) async throws {
-        try await run.immediately { self.run.core.forget(child: child.description) }
+        try await run.immediately { self.run.state.core.forget(child: child.description) }
     }
 }

@@ -24,7 +24,8 @@ struct StepEmitter {
         let writer =
             step.streamWriter
             ?? StreamBook.Writer(
-                step: runner.run.core.history.path(of: step.node).description, number: Int(clamping: number))
+                step: runner.run.state.core.history.path(of: step.node).description,
+                number: Int(clamping: number))
         step.streamWriter = writer
         do { try host.streams.emit(value, to: stream, by: writer, host, resume: call.succeed) } catch {
             call.resume(.failure(Unretryable((error as? ActorError)?.message ?? "\(error)")))
