@@ -29,7 +29,7 @@ protocol ActorPart: AnyObject {
 
     /// Fails the part's open requests, because the actor is destroyed, moves, or its node stops.
     func stop(with error: ActorError, _ host: any PartHost)
-    /// Drops work in progress at the end of the partition's epoch. Nothing can be recorded any more.
+    /// Drops work in progress at the end of the partition's epoch. Nothing more can be recorded.
     func epochEnded()
 }
 

@@ -11,7 +11,7 @@ import TimeZones
 import WorkflowCore
 
 protocol ScheduleHost: TurnHost {
-    /// False while the actor may do nothing by itself, for example during a handover.
+    /// False while the actor may only serve requests, for example during a handover.
     var mayFireSchedules: Bool { get }
     /// Opens a request of the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
