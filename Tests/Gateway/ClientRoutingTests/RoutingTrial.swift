@@ -75,6 +75,7 @@ struct RoutingTrial {
         case .cancel(let id): .cancel(id)
         case .map(let id, let after, let waitMillis): .map(id, after: after, waits: waitMillis > 0)
         case .credit(let id, let credit): .credit(id, credit)
+        case .renewToken: .renewToken
         case .ping: .ping
         }
     }
