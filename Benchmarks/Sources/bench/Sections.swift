@@ -9,7 +9,7 @@ enum Sections {
         ("replay", replay), ("database", database), ("messages", messages), ("hibernated", hibernated),
         ("state", largeStates), ("keys", manyKeys), ("http", http), ("timers", timers),
         ("failover", failover), ("large-database", largeDatabase),
-        ("mesh", MeshSections.all), ("cluster", cluster), ("catchup", catchUp),
+        ("mesh", MeshSections.all), ("cluster", cluster), ("catchup", catchUp), ("agents", agents),
     ]
 
     @Sendable static func sequential() async throws -> [Figure] {

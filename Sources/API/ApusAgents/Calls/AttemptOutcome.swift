@@ -18,6 +18,8 @@ struct AttemptCost: Codable, Sendable {
     var reported: TokenUsage?
     /// The size of the output that arrived, from which unreported tokens are estimated.
     var outputBytes = 0
+    /// Whether the response was complete, so that the provider's count is final.
+    var isFinal = false
 }
 
 struct AttemptFailureReason: Codable, Sendable {

@@ -58,7 +58,10 @@ final class ModelAttempt: Sendable {
             step.delayHandover(upTo: options.handoverDelay)
             do {
                 let response = try await respond(model, to: request, step: step, observer: observer)
-                state.withLock { $0.cost = .init(reported: response.usage, outputBytes: response.bytes) }
+                let bytes = response.message.contentBytes
+                state.withLock {
+                    $0.cost = .init(reported: response.usage, outputBytes: bytes, isFinal: true)
+                }
                 result = .success(value: try accept(response))
             } catch {
                 try Task.checkCancellation()
@@ -115,10 +118,6 @@ private final class CancellationFlag: Sendable {
     private let value = Atomic(false)
     var isSet: Bool { value.load(ordering: .sequentiallyConsistent) }
     func set() { value.store(true, ordering: .sequentiallyConsistent) }
-}
-
-extension ModelResponse {
-    fileprivate var bytes: Int { message.contentBytes }
 }
 
 extension Workflow {

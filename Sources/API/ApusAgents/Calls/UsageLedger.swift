@@ -123,7 +123,7 @@ struct UsageLedger {
         if result != .unsent, result != .rejected {
             if tokens.inputTokens == 0 { tokens.inputTokens = open.inputTokens }
             // A provider reports the output at the end, so the count of a partial response is too low.
-            if result != .completed || tokens.outputTokens == 0 {
+            if !cost.isFinal || tokens.outputTokens == 0 {
                 tokens.outputTokens = max(tokens.outputTokens, estimatedTokens(bytes: cost.outputBytes))
             }
         }

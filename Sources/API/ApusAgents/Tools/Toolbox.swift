@@ -37,7 +37,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         definitions.append(function.definition)
     }
 
-    /// Throws if a tool can need approval, for loops in which nobody could give it.
+    /// Throws if a tool can need approval, for loops that have no approval command.
     func rejectApprovals() throws(InvalidTools) {
         for definition in definitions where functions[definition.name]?.needsApproval != nil {
             throw InvalidTools(
