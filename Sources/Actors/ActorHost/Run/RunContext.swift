@@ -34,7 +34,7 @@ final class RunState: @unchecked Sendable {
     }
 }
 
-/// What the components of a run share: the core, the host, and the rules for using the history.
+/// The shared context of a run's components: the core, the host, and the rules for using the history.
 ///
 /// A component is a value that contains this context. A task or a callback that captures a component
 /// therefore keeps the actor alive.

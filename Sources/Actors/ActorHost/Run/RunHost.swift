@@ -45,7 +45,7 @@ protocol RunHost: QueueHost, Guest, OpenCallOwner {
     func ask(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void)
 }
 
-/// What a run reports to its host.
+/// An event that a run reports to its host.
 enum RunEvent {
     case attemptStarted
     case attemptFailed
