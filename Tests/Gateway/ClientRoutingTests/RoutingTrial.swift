@@ -19,7 +19,7 @@ struct RoutingTrial {
         case cancel(UInt64)
         case credit(UInt64, UInt64)
         case map(UInt64, after: UInt64?, waits: Bool)
-        case ping, hello, unsubscribe
+        case ping, hello, unsubscribe, renewToken
     }
 
     static let cluster = ClusterID(high: 7, low: 7)
