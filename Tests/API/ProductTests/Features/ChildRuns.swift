@@ -1,5 +1,4 @@
 import Apus
-import DeclaredTypes
 import Foundation
 import OperatorCommands
 

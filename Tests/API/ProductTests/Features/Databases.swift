@@ -1,5 +1,4 @@
 import Apus
-import DeclaredTypes
 import OperatorCommands
 
 /// The actor's SQL database, changed by actions and by operators.

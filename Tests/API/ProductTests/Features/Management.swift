@@ -1,4 +1,3 @@
-import DeclaredTypes
 import OperatorCommands
 
 /// The management commands, in any state of the actor.

@@ -1,5 +1,4 @@
 import Apus
-import DeclaredTypes
 import OperatorCommands
 import TimeAndChance
 

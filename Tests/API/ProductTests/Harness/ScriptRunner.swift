@@ -1,4 +1,3 @@
-import DeclaredTypes
 import OperatorCommands
 
 /// A script and the invariant that its last line breaks.

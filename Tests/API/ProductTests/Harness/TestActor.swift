@@ -1,4 +1,3 @@
-import DeclaredTypes
 import NIOHTTP1
 import OperatorCommands
 

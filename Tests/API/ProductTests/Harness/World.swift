@@ -2,7 +2,6 @@ import ActorHost
 import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
-import DeclaredTypes
 import Foundation
 import HTTPCalls
 import NIOHTTP1

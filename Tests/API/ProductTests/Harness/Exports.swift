@@ -1,0 +1,2 @@
+// Every feature reads responses as `JSONValue`.
+@_exported import DeclaredTypes
