@@ -154,7 +154,8 @@ test("what users have written stays text, wherever it is shown", async () => {
   await ask(actor(`agent/${key}`), "PUT")
   await ask(`${actor(`agent/${key}`)}/queues/prompts`, "POST", { body: { content: evil } })
   await until("the agent has answered", async () =>
-    (await ask(`${actor(`agent/${key}`)}/history`)).entries.some(entry => entry.path.endsWith("save-response")))
+    (await ask(`${actor(`agent/${key}`)}/history`))
+      .entries.some(entry => entry.path.endsWith("save-response")))
   const page = await open("#/")
   await page.shows(evil)
   const views = { "": "wait-prompt", graph: "wait-prompt", state: "Placement",
