@@ -163,7 +163,7 @@ function drawRow({ depth, label, operation, period, isOpen }, scale, now) {
     class: classes.filter(Boolean).join(" "), style: extent(scale.at(from), scale.at(to ?? now)),
     title: `${title}${duration((to ?? now) - from)}`,
   })
-  const isScope = !operation || children.length > 0 && kind !== "next"
+  const isScope = !operation || kind === "branch" || children.length > 0 && kind !== "next"
   const shape = hasAttempts(kind) ? "backoff" : isScope ? "scope" : kind
   return [
     h("span.name", { style: { "padding-left": `${Math.min(depth, 12) * 14 + 4}px` } },
