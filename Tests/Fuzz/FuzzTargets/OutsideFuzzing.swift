@@ -106,8 +106,8 @@ extension FuzzTarget {
         let data = Data(bytes)
         _ = try? JSONDecoder().decode(ActorDocument.self, from: data)
         _ = try? JSONDecoder().decode(HistoryDocument.self, from: data)
-        guard let value = try? OperatorCommands.JSONValue(bytes) else { return nil }
-        return (try? OperatorCommands.JSONValue(Array(value.description.utf8))) == nil
+        guard let value = try? JSONValue(bytes) else { return nil }
+        return (try? JSONValue(Array(value.description.utf8))) == nil
             ? "what is shown of a value is no JSON: \(value)" : nil
     }
 
