@@ -1,5 +1,6 @@
 import ApusIdentifiers
 import ClientProtocol
+import DeclaredTypes
 import NIOHTTP1
 import OperatorCommands
 

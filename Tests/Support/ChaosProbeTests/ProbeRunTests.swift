@@ -1,4 +1,5 @@
 import Apus
+import DeclaredTypes
 import Foundation
 import Linearizability
 import Logging

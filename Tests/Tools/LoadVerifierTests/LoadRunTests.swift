@@ -2,6 +2,7 @@ import AnnouncedPrograms
 import ApusIdentifiers
 import ClientGateway
 import ClientProtocol
+import DeclaredTypes
 import FakeActors
 import Foundation
 import Logging
