@@ -26,7 +26,6 @@ public protocol _AuthorizeNearMisses {
     func authorize(caller: Caller) async throws -> _AuthorizeMiss
     func authorize(_: AccessRequest) async throws -> _AuthorizeMiss
     func authorize(request: AccessRequest) async throws -> _AuthorizeMiss
-    func authorize(_: inout _AuthorizeExtra, _: Caller, _: AccessRequest) async throws -> _AuthorizeMiss
     func authorize(_: Caller, _: AccessRequest, _: _AuthorizeExtra) async throws -> _AuthorizeMiss
     func authorize(_: Caller, _: AccessRequest, state: _AuthorizeExtra) async throws -> _AuthorizeMiss
     func authorise(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss
@@ -54,9 +53,6 @@ extension _AuthorizeNearMisses {
     public func authorize(caller: Caller) async throws -> _AuthorizeMiss { throw Unused() }
     public func authorize(_: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
     public func authorize(request: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(
-        _: inout _AuthorizeExtra, _: Caller, _: AccessRequest
-    ) async throws -> _AuthorizeMiss { throw Unused() }
     public func authorize(_: Caller, _: AccessRequest, _: _AuthorizeExtra) async throws -> _AuthorizeMiss {
         throw Unused()
     }
@@ -70,6 +66,16 @@ extension _AuthorizeNearMisses {
     public static func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
         throw Unused()
     }
+}
+
+extension DurableActor {
+    @_documentation(visibility: internal)
+    public func authorize(_: inout Turn<Self>, _: Caller, _: AccessRequest) async throws -> _TurnAuthorizeMiss
+    { throw Unused() }
+    @_documentation(visibility: internal)
+    public func authorize(
+        _: inout Turn<Self>, caller: Caller, request: AccessRequest
+    ) async throws -> _TurnAuthorizeMiss { throw Unused() }
 }
 
 private struct Unused: Error {}

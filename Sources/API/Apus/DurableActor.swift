@@ -93,6 +93,15 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// Implement only one of the two forms.
     func authorize(_ caller: Caller, _ request: AccessRequest) async throws -> AsyncAuthorizeOutput
 
+    // Near misses like those of `_AuthorizeNearMisses`, which cannot name a turn.
+    associatedtype _TurnAuthorizeMiss = NoAuthorization
+    @_documentation(visibility: internal)
+    func authorize(_: inout Turn<Self>, _: Caller, _: AccessRequest) async throws -> _TurnAuthorizeMiss
+    @_documentation(visibility: internal)
+    func authorize(
+        _: inout Turn<Self>, caller: Caller, request: AccessRequest
+    ) async throws -> _TurnAuthorizeMiss
+
     /// The actor's workflow, which starts when the actor is created.
     ///
     /// After hibernation, a crash or a move, this method executes again from the top, and each recorded

@@ -49,6 +49,7 @@ package struct AuthorizeUnfit: Error, Hashable, CustomStringConvertible {
                 ([Bool.self, Bool?.self, Void.self, Never.self] as [Any.Type]).contains { $0 == output }
             } else {
                 Definition._AuthorizeMiss.self == NoAuthorization.self
+                    && Definition._TurnAuthorizeMiss.self == NoAuthorization.self
                     && Definition._MutatingAuthorizeOutput.self == NoAuthorization.self
                     && !UncalledMethods.exists(
                         "authorize", in: Definition.self, mentioning: ["AccessCore", "6CallerV"])
