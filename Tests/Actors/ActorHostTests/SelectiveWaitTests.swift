@@ -137,7 +137,7 @@ struct SelectiveWaitTests {
 
     @Test("a failure of the work is thrown with its details, also on replay")
     func failure() async throws {
-        let expected = #"["step/work/charge Declined 402","own/work Declined 1","user.closed"]"#
+        let expected = #"["step\/work\/charge Declined 402","own\/work Declined 1","user.closed"]"#
         try await inAllWays(expecting: expected) { workflow, _ in
             var notes: [String] = []
             for name in ["step", "own", "call"] {
@@ -201,7 +201,7 @@ struct SelectiveWaitTests {
 
     @Test("a request returns nil after its timeout, and fails on a queue without replies")
     func requestTimeout() async throws {
-        try await inAllWays(expecting: #"["bad_request","none"]"#) { workflow, _ in
+        try await inAllWays(expecting: #"["malformed","none"]"#) { workflow, _ in
             guard workflow.key.description == "a" else { return try await Self.serve(&workflow) }
             var notes: [String] = []
             do {

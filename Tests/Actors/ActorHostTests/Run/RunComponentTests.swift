@@ -64,7 +64,8 @@ struct RunComponentTests {
     func heartbeats() throws {
         let effect = Effect()
         let host = try FakeRunHost { workflow, _ in
-            try await workflow.step("stream", retry: .upTo(1), timeout: .seconds(30)) {
+            let retry = RetryPolicy(retries: 1, retryOnTimeout: true)
+            try await workflow.step("stream", retry: retry, timeout: .seconds(30)) {
                 try await effect.perform($0)
             }
         }
