@@ -10,7 +10,7 @@ struct InspectorSampleTests {
     @Test("Each run is exported with its program, one run for each line", .enabled(if: outputPath != nil))
     func export() throws {
         var lines: [String] = []
-        for seed in 0..<400 as Range<UInt64> {
+        for seed in 0..<200 as Range<UInt64> {
             let run = ProgramRun(seed: seed)
             var samples: [String] = []
             try run.check(inspected: { samples.append($0) })

@@ -160,13 +160,13 @@ test("what users have written stays text, wherever it is shown", async () => {
   await page.shows(evil)
   const views = { "": "wait-prompt", graph: "wait-prompt", state: "Placement",
     events: "Subscribed to replied",
-    database: "1 table" }
+    database: "agent_usage" }
   for (const [view, text] of Object.entries(views)) {
     await page.evaluate(`location.hash = "#/actors/agent/${key}?view=${view}"`)
     await page.shows(evil)
     await page.shows(text)
   }
-  await page.evaluate("document.querySelector('.tables button').click()")
+  await page.press("messages", ".tables")
   await page.shows("2 rows in")
   assert.equal(await page.evaluate("document.querySelectorAll('img, [onerror]').length"), 0)
   await page.isSound()
