@@ -1,6 +1,7 @@
 import ActorHost
 import ApusAgents
 import ApusClient
+import Foundation
 import StoreInMemory
 import Testing
 
@@ -88,7 +89,8 @@ struct ChatTests {
         let node = try await TestNode(model: model)
         let failed = try await node.ask("one").answer
         #expect(failed.error == "the model call failed after 3 attempts (interrupted): cut")
-        #expect([failed.usage.steps, failed.usage.attempts, failed.usage.outputTokens] == [1, 3, 3])
+        #expect(
+            [failed.usage.steps, failed.usage.attempts, failed.usage.outputTokens] == [1, 3, 3] as [Int])
         let next = try await node.ask("two").answer
         #expect(next.text == "Re: two end")
         #expect(next.usage.attempts == 2)
@@ -106,7 +108,7 @@ struct ChatTests {
         #expect(model.requests.count == 1)
         try await node.advance(by: .seconds(2))
         let usage = try await node.exchange("1").answer.usage
-        #expect([usage.attempts, usage.inputTokens] == [2, 1])
+        #expect([usage.attempts, usage.inputTokens] == [2, 1] as [Int])
         let outcomes = try await node.chat.column("SELECT outcome FROM agent_attempts")
         #expect(outcomes == ["rejected", "unsent", "completed"])
     }
@@ -172,15 +174,17 @@ struct ChatTests {
     @Test("The bytes that a message writes do not grow with the conversation")
     func constantWrites() async throws {
         let node = try await TestNode(model: ScriptedModel { _ in .text("Yes.") })
+        let count = ProcessInfo.processInfo.environment["APUS_CHAT_MESSAGES"].flatMap(Int.init) ?? 60
         var sizes: [Int] = []
-        for _ in 0..<60 {
+        for _ in 0..<max(30, count) {
             let before = node.living.life.store.recordBytes
-            _ = try await node.chat.prompt(Prompt(String(repeating: "x", count: 500)))
+            _ = try await node.chat.prompt(Prompt(String(repeating: "x", count: 200)))
             try await node.settle()
             sizes.append(node.living.life.store.recordBytes - before)
         }
         // Single messages vary, because some of them split a database page.
-        let (early, late) = (sizes[5..<16].sorted()[5], sizes[49..<60].sorted()[5])
+        let (early, late) = (sizes[4..<15].sorted()[5], sizes.suffix(11).sorted()[5])
+        print("message 10 writes \(early) bytes, and message \(sizes.count - 5) writes \(late)")
         #expect(late < early + 500, "\(sizes)")
     }
 

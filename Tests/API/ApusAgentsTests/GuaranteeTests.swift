@@ -76,16 +76,36 @@ private struct Scenario {
 
 @Suite("The guarantees of a chat", .timeLimit(.minutes(5)))
 struct GuaranteeTests {
-    @Test("They hold with a crash after each record", .crashingAfterEachRecord)
+    /// Runs the first answer with a crash after each of its records, and verifies the guarantees.
+    private func crashingAfterEachRecord(
+        _ answer: (Scenario) async throws -> UIReader, check: (UIReader, Exchange, Comment) -> Void
+    ) async throws {
+        for records in 0..<200 {
+            let plan = CrashPlan(records: records)
+            // The protocols take turns, which halves the run time.
+            let scenario = try await CrashPlan.$current.withValue(plan) {
+                try await Scenario(api: records % 2 == 0 ? "openai" : "anthropic")
+            }
+            let reader = try await answer(scenario)
+            try await scenario.node.settle()
+            let (hasCrashed, when) = (
+                plan.isReached, Comment(rawValue: "with a crash after record \(records)")
+            )
+            check(reader, try await scenario.verify(reader, when), when)
+            guard hasCrashed else { return #expect(records > 5) }
+        }
+        Issue.record("the answer writes more than 200 records")
+    }
+
+    @Test("They hold with a crash after each record")
     func crash() async throws {
-        // The protocols take turns, which halves the run time.
-        let scenario = try await Scenario(
-            api: (CrashPlan.current?.records ?? 0) % 2 == 0 ? "openai" : "anthropic")
-        let reader = try await scenario.work()
-        let exchange = try await scenario.verify(reader, "with a crash")
-        #expect(reader.text == "One moment.All done.")
-        #expect(exchange.toolUses.map(\.state) == [.succeeded, .succeeded, .succeeded])
-        #expect(exchange.answer.usage.steps == 3)
+        try await crashingAfterEachRecord {
+            try await $0.work()
+        } check: { reader, exchange, when in
+            #expect(reader.text == "One moment.All done.", when)
+            #expect(exchange.toolUses.map(\.state) == [.succeeded, .succeeded, .succeeded], when)
+            #expect(exchange.answer.usage.steps == 3, when)
+        }
     }
 
     @Test("They hold with a stop after each record")
@@ -114,19 +134,22 @@ struct GuaranteeTests {
         #expect(statuses.last == .completed)
     }
 
-    @Test("A stop in the middle of the text holds with a crash after each record", .crashingAfterEachRecord)
+    @Test("A stop in the middle of the text holds with a crash after each record")
     func stopAndCrash() async throws {
-        let scenario = try await Scenario(api: "openai")
-        _ = try await scenario.node.chat.prompt(Prompt("stall", id: "m"))
-        let reader = try await ChatPage(scenario.node).follow("m") { reader in
-            if reader.types.last == "text-delta", reader.text.contains("b") {
-                _ = try await scenario.node.chat.stop(nil)
+        try await crashingAfterEachRecord { scenario in
+            _ = try await scenario.node.chat.prompt(Prompt("stall", id: "m"))
+            return try await ChatPage(scenario.node).follow("m") { reader in
+                if reader.types.last == "text-delta", reader.text.contains("b") {
+                    _ = try await scenario.node.chat.stop(nil)
+                }
+            }
+        } check: { reader, exchange, when in
+            #expect(exchange.answer.status == .stopped, when)
+            // A second attempt withdraws the text of the first one.
+            if exchange.answer.usage.attempts == 1 {
+                #expect(exchange.answer.text == reader.longestText, when)
             }
         }
-        let exchange = try await scenario.verify(reader, "with a stop and a crash")
-        #expect(exchange.answer.status == .stopped)
-        // A second attempt withdraws the text of the first one.
-        if exchange.answer.usage.attempts == 1 { #expect(exchange.answer.text == reader.longestText) }
     }
 }
 
