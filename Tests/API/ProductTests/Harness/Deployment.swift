@@ -121,7 +121,7 @@ final class Deployment {
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock
-        configuration.mcpKinds = ["subject"]
+        if registry == nil { configuration.mcpKinds = ["subject"] }
         configuration.formatVersion = formatVersion
         try configuration.gateway.access.require(operatorToken: Self.operatorToken)
         let program: any Registry =
