@@ -254,7 +254,7 @@ struct AccessMatrixTests {
     @Test("A connection outlives its first token only if it renews it in time with an equivalent token")
     func renewal() async throws {
         try await Self.with { running, make in
-            let permissions = #"{"may":"call","name":"page","expiresInSeconds":600"#
+            let permissions = #"{"may":"call","expiresInSeconds":600"#
             let (first, second) = (try await make(permissions + "}"), try await make(permissions + "}"))
             let narrower = try await make(permissions + #","keys":"b"}"#)
             let call = ClientFrame.request(
