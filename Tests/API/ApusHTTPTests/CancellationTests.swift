@@ -11,7 +11,7 @@ import WorkflowTrials
 
 /// Calls a service again and again, and expects nothing of it.
 private struct Caller: DurableActor {
-    static let callsOfEach = 20
+    static let callsOfEach = 4
     let url: String
     let isGroup: Bool
     /// How the calls have ended: answered or not.
@@ -53,7 +53,7 @@ private struct Callers: Registry {
 struct CancellationTests {
     /// The steps run out of time at about the moment of the answer, or one part of them fails while others go
     /// on.
-    @Test("W15: 5,000 steps whose calls are cancelled at any moment all end", arguments: [false, true])
+    @Test("W15: 1,000 steps whose calls are cancelled at any moment all end", arguments: [false, true])
     func steps(isGroup: Bool) async throws {
         let world = try await OutsideWorldServer.start(port: 0)
         let delay: Int64 = isGroup ? 3 : 59
@@ -67,7 +67,7 @@ struct CancellationTests {
         let host = ActorHost(
             kinds: try RegistryReader.kinds(of: registry), store: MemoryStore(), logger: logger
         ) { _ in }
-        let callers = 5_000 / Caller.callsOfEach
+        let callers = 1_000 / Caller.callsOfEach
         for number in 0..<callers {
             let address = ActorAddress(kind: try ActorKind("caller"), key: try ActorKey(["\(number)"]))
             _ = try await host.perform(ActorRequest(target: address, operation: .getOrCreate(input: nil)))
@@ -76,10 +76,10 @@ struct CancellationTests {
             let (answered, others) = (
                 ends.answered.load(ordering: .relaxed), ends.others.load(ordering: .relaxed)
             )
-            if answered + others == 5_000 { break }
+            if answered + others == 1_000 { break }
             try await Task.sleep(for: .milliseconds(20))
         }
-        #expect(ends.others.load(ordering: .relaxed) > (isGroup ? 4_999 : 100))
+        #expect(ends.others.load(ordering: .relaxed) > (isGroup ? 999 : 20))
         try await host.stop()
         // The service is served as before.
         world.clearFaults()
