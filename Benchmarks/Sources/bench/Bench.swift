@@ -38,6 +38,9 @@ struct Bench {
         let arguments = Array(CommandLine.arguments.dropFirst())
         if arguments.first == "child" { return try await Sections.runChild(Array(arguments.dropFirst())) }
         if arguments.first == "node" { return try await ClusterChild.run(Array(arguments.dropFirst())) }
+        if arguments.first == "narrate" {
+            return try await Sections.runStreamChild(Array(arguments.dropFirst()))
+        }
         if arguments.first == "peer" { return try await Sections.runAsPeer(Array(arguments.dropFirst())) }
         let wanted = Set(arguments)
         var figures: [Figure] = []

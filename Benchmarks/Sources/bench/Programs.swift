@@ -135,5 +135,5 @@ struct BenchRegistry: Registry {
     let tenSteps = TenSteps(), sequential = Sequential(), longHistory = LongHistory(), sleeper = Sleeper()
     let tally = Tally(), threeSteps = ThreeSteps(), blob = Blob(), notes = Notes()
     let assistant = Assistant()
-    let adder = Adder(), chat = Chat(), alarm = Alarm(), archive = Archive()
+    let adder = Adder(), chat = Chat(), alarm = Alarm(), archive = Archive(), narrator = Narrator()
 }

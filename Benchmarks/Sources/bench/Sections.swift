@@ -8,7 +8,7 @@ enum Sections {
         ("sequential", sequential), ("parallel", parallel), ("hot", hotActor), ("wake", wake),
         ("replay", replay), ("database", database), ("messages", messages), ("hibernated", hibernated),
         ("state", largeStates), ("keys", manyKeys), ("http", http), ("timers", timers),
-        ("failover", failover), ("large-database", largeDatabase),
+        ("streams", streams), ("failover", failover), ("large-database", largeDatabase),
         ("mesh", MeshSections.all), ("cluster", cluster), ("catchup", catchUp), ("agents", agents),
     ]
 
