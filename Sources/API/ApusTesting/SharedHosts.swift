@@ -112,8 +112,8 @@ final class SharedHosts: ActorService {
         guard let killed else { return }
         killed.node.host.abandon()
         tell(killed.deaf)
-        let lost = state.withLock { state in state.calls.filter { $0.value.node == number }.keys.sorted() }
-        for call in lost { send(call) }
+        let lost = state.withLock { $0.calls.filter { $0.value.node == number }.mapValues(\.attempt) }
+        for (call, attempt) in lost.sorted(by: { $0.key < $1.key }) { send(call, replacing: attempt) }
         retryMessages(to: killed.moved)
     }
 
@@ -192,13 +192,14 @@ final class SharedHosts: ActorService {
             state.calls[state.lastNumber] = Call(request: request, reply: reply)
             return state.lastNumber
         }
-        send(number)
+        send(number, replacing: 0)
         return RequestToken(rawValue: number)
     }
 
-    private func send(_ number: UInt64) {
+    /// Each attempt is replaced at most once, because two attempts would both write to a streamed reply.
+    private func send(_ number: UInt64, replacing previous: Int) {
         let work = state.withLock { state -> (ActorRequest, ActorHost, attempt: Int)? in
-            guard var call = state.calls[number] else { return nil }
+            guard var call = state.calls[number], call.attempt == previous else { return nil }
             call.node = state.owners[partition(of: call.request.target)]
             (call.attempt, call.token) = (call.attempt + 1, nil)
             state.calls[number] = call
@@ -215,7 +216,7 @@ final class SharedHosts: ActorService {
             // The actor has moved, or is about to.
             Task.detached { [weak self] in
                 await Task.yield()
-                self?.send(number)
+                self?.send(number, replacing: attempt)
             }
             return
         }

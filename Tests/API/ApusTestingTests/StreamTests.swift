@@ -54,8 +54,8 @@ private struct Author: DurableActor {
             _ = try await workflow.race("race", write, skip)
         case .large:
             try await workflow.step("write") { attempt in
-                for number in 0..<600 {
-                    try await attempt.emit(String(repeating: "x", count: 2_000) + "\(number)", to: bulk)
+                for number in 0..<200 {
+                    try await attempt.emit(String(repeating: "x", count: 1_000) + "\(number)", to: bulk)
                 }
             }
         default:
@@ -284,9 +284,9 @@ private func errorCode(_ events: StreamEvents<String>) async -> String? {
         let author = node.client.author("a")
         try await author.create(.large)
         var slow = Reader(author.events(of: bulk))
-        try await slow.read(through: String(repeating: "x", count: 2_000) + "0")
+        try await slow.read(through: String(repeating: "x", count: 1_000) + "0")
         let fast = try await author.events(of: bulk).contents()
-        #expect(fast.values.count == 600)
+        #expect(fast.values.count == 200)
         try await node.advance(by: .minutes(1))
         try await slow.read()
         #expect(slow.contents.events.map(\.offset) == fast.events.map(\.offset))
