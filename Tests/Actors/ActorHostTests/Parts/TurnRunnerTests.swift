@@ -18,8 +18,8 @@ struct TurnRunnerTests {
     init() throws {
         host = try FakeHost(Workshops())
         host.parts.database.migrate(isInterrupted: false, host) { #expect($0 == nil) }
-        host.record([]) {}
-        host.commit()
+        // Stores the initial state, as the creation of a real actor does.
+        host.result(of: "add", "0")
     }
 
     @Test func allEffectsOfATurnShareOneRecord() throws {
