@@ -15,7 +15,7 @@ struct RunEventHandler {
             shard.counters.steps += 1
             actor.touch()
         case .attemptFailed: shard.counters.stepFailures += 1
-        case .attemptSuspended: log.observers.noteChange(of: actor.address)
+        case .descriptionChanged: log.observers.noteChange(of: actor.address)
         case .retrying(let message, let metadata):
             shard.retries.note(shard.reading.monotonic) { others in
                 let suffix = others > 0 ? " (\(others) similar messages suppressed)" : ""

@@ -160,6 +160,7 @@ struct ForkRunner {
             outcome = .failed(run.host.turns.failureRecord(of: error))
         }
         perform(run.state.core.settle(index, of: node, outcome), of: fork)
+        run.host.report(.descriptionChanged)
         run.host.arm()
     }
 

@@ -49,8 +49,8 @@ protocol RunHost: QueueHost, Guest, OpenCallOwner {
 enum RunEvent {
     case attemptStarted
     case attemptFailed
-    /// An attempt has suspended, so observers can see that it is running.
-    case attemptSuspended
+    /// The run's description has changed without a record, so observers must be notified.
+    case descriptionChanged
     /// A step keeps failing. The host limits the rate of these log messages.
     case retrying(String, Logger.Metadata)
     /// An attempt timed out, and may still be blocking a thread.

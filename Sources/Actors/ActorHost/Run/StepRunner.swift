@@ -193,7 +193,7 @@ struct StepRunner {
         guard step.abandoned < number else { return run.host.cancel(task) }
         guard isRunning(step, number) else { return }
         step.task = task
-        run.host.report(.attemptSuspended)
+        run.host.report(.descriptionChanged)
         startTimeout(of: step)
     }
 
