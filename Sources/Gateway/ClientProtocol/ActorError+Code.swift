@@ -53,11 +53,6 @@ extension ActorError {
 
         /// The group and the name, such as `actor.not_found`.
         public var description: String { "\(group).\(name)" }
-
-        /// Matches an `ActorError`, or a client's error that wraps one, in a `catch` clause or a `case`.
-        public static func ~= (code: Code, error: any Error) -> Bool {
-            (error as? ActorError ?? (error as? any ActorErrorWrapper)?.wrappedError)?.is(code) ?? false
-        }
     }
 
     /// Creates an error with a typed code.

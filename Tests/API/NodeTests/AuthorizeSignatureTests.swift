@@ -21,7 +21,7 @@ private struct Wordy: DurableActor { func authorize(_: Caller, _: AccessRequest)
 
 private struct Open: DurableActor {}
 private struct Payment: DurableActor { func authorize(_ cents: Int) -> Bool { cents < 100 } }
-private struct WithHelper: DurableActor {
+private struct WithPrivateMethod: DurableActor {
     func authorize(_ caller: Caller, _: AccessRequest) -> Bool { authorize(caller) }
     func authorize(_ caller: Caller) -> Bool { caller.name != nil }
 }
@@ -53,7 +53,7 @@ struct AuthorizeSignatureTests {
 
     @Test("Correct and unrelated methods are accepted")
     func accepted() throws {
-        let kinds: [any DurableActor] = [Open(), Payment(), WithHelper(), Inherited()]
+        let kinds: [any DurableActor] = [Open(), Payment(), WithPrivateMethod(), Inherited()]
         #expect(try kinds.map { try read($0).authorize != nil } == [false, false, true, true])
     }
 }

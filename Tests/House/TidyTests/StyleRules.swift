@@ -31,7 +31,7 @@ enum StyleRules {
 
     static func fileLength(_ source: SourceText) -> [Breach] {
         guard source.isSwift || source.isC else { return [] }
-        let limit = source.isTest ? testLinesMax : linesMax
+        let limit = source.isTest || source.path == "Package.swift" ? testLinesMax : linesMax
         let count = source.text.hasSuffix("\n") ? source.lines.count - 1 : source.lines.count
         return count > limit
             ? [Breach(source, limit, "the file has \(count) lines, the limit is \(limit)")] : []

@@ -1,3 +1,5 @@
+import Apus
+import ApusClient
 import ClientProtocol
 import ClientRouting
 import Testing
