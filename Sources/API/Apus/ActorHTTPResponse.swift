@@ -45,8 +45,8 @@ public struct ActorHTTPResponse: Sendable {
 
     /// Creates a response whose body is written after the head has been sent.
     ///
-    /// The closure has no time limit, and its task is cancelled when the client disconnects. If it throws, the
-    /// node closes the connection, so the client can tell that the body is incomplete.
+    /// The closure has no time limit, and its task is cancelled when the client disconnects. If it throws,
+    /// the node closes the connection, so the client can tell that the body is incomplete.
     public static func stream(
         status: HTTPResponse.Status = .ok, headers: HTTPFields = [:],
         _ body: @escaping @Sendable (ResponseWriter) async throws -> Void

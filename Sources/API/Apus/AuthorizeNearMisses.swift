@@ -2,9 +2,9 @@ import AccessCore
 
 /// Detects methods that resemble ``DurableActor``'s `authorize`. Do not use this protocol.
 ///
-/// Swift accepts a method with a slightly wrong signature without a warning, and an optimized build removes it,
-/// so the kind would silently allow every request. Each likely mistake is therefore a requirement here. If a
-/// kind implements one, the compiler infers an associated type from it, and the node refuses to start.
+/// Swift accepts a method with a slightly wrong signature without a warning, and an optimized build removes
+/// it, so the kind would silently allow every request. Each likely mistake is therefore a requirement here.
+/// If a kind implements one, the compiler infers an associated type from it, and the node refuses to start.
 public protocol _AuthorizeNearMisses {
     associatedtype _AuthorizeMiss = NoAuthorization
     associatedtype _AuthorizeExtra = NoAuthorization

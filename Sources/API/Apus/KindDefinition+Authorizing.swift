@@ -23,8 +23,8 @@ extension KindDefinition {
         Output.self == Void.self || output as? Bool == true
     }
 
-    /// A warning about a method named `authorize` that mentions neither `Caller` nor `AccessRequest`, and so may
-    /// have another purpose.
+    /// A warning about a method named `authorize` that mentions neither `Caller` nor `AccessRequest`, and so
+    /// may have another purpose.
     var authorizeSlips: [String] {
         guard authorize == nil, UncalledMethods.exists("authorize", in: Definition.self) else { return [] }
         return [AuthorizeUnfit(kind: name).description]

@@ -9,8 +9,8 @@ extension ActorReference {
     /// for try await event in client.writer("w-1").events(of: Writer.story) { … }
     /// ```
     ///
-    /// The sequence resumes automatically after a failover or a lost connection. It throws `stream.expired` if
-    /// the stream no longer has the next event.
+    /// The sequence resumes automatically after a failover or a lost connection. It throws `stream.expired`
+    /// if the stream no longer has the next event.
     /// - Parameters:
     ///   - stream: The stream.
     ///   - position: Where to start.

@@ -53,7 +53,8 @@ final class HTTPTransport: Sendable {
         throw Unretryable("\(original.shownURL) redirects more than \(Self.redirectsMax) times")
     }
 
-    /// - Parameter deadline: Set when the first request is admitted, so that waiting uses none of the timeout.
+    /// - Parameter deadline: Set when the first request is admitted, so that waiting uses none of the
+    ///   timeout.
     private func send(
         _ call: HTTPCall, to address: ServiceAddress, deadline: inout NIODeadline?
     ) async throws -> HTTPStream {
@@ -105,8 +106,8 @@ final class HTTPTransport: Sendable {
             var configuration = settings.configuration(proxy: key.proxy)
             configuration.http1_1ConnectionDebugInitializer = { key.check.verify($0) }
             configuration.http2ConnectionDebugInitializer = { key.check.verify($0) }
-            // With several event loops, the body is written after a thread hop. An error response that arrives
-            // during the hop, such as an early 401, is then reported as `bodyLengthMismatch`.
+            // With several event loops, the body is written after a thread hop. An error response that
+            // arrives during the hop, such as an early 401, is then reported as `bodyLengthMismatch`.
             let client = HTTPClient(
                 eventLoopGroup: MultiThreadedEventLoopGroup.singleton.next(),
                 configuration: configuration)

@@ -4,9 +4,9 @@ import NIOSSL
 /// Rejects a connection to a named host whose certificate is valid only for the host's IP address.
 ///
 /// NIOSSL accepts a certificate that matches either the name or the peer's address, so an attacker who
-/// controls DNS could use a certificate for their own address. async-http-client does not tell its hooks which
-/// host a connection is for. A pool that is shared between hosts therefore rejects every certificate that
-/// lists an address, and a host that such a certificate also names gets a pool of its own.
+/// controls DNS could use a certificate for their own address. async-http-client does not tell its hooks
+/// which host a connection is for. A pool that is shared between hosts therefore rejects every certificate
+/// that lists an address, and a host that such a certificate also names gets a pool of its own.
 enum HostnameCheck: Hashable {
     /// For plain HTTP and for URLs with an IP address, which NIOSSL verifies correctly.
     case unnecessary

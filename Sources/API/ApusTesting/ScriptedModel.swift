@@ -4,7 +4,8 @@ import Synchronization
 /// A model for tests that streams prepared replies word by word.
 ///
 /// The reply depends only on the request, so an attempt that is repeated after a crash gets the same reply.
-/// Like a real provider, the model rejects a conversation in which a tool call does not have exactly one result.
+/// Like a real provider, the model rejects a conversation in which a tool call does not have exactly one
+/// result.
 ///
 /// ```swift
 /// let model = ScriptedModel(.call("getWeather", ["city": "Paris"]), .text("It is sunny."))
@@ -63,7 +64,8 @@ public final class ScriptedModel: ChatModel {
     /// Makes the next attempt stream some words and then wait until it is cancelled, for example by a stop.
     public func stall(afterWords words: Int) { state.withLock { $0.faults.append(Fault(words: words)) } }
 
-    /// Streams the scripted reply, and reports one token for each message of the input and word of the output.
+    /// Streams the scripted reply, and reports one token for each message of the input and word of the
+    /// output.
     public func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
         let fault = state.withLock { state in
             state.requests.append(request)

@@ -29,7 +29,7 @@ package struct StreamRequest: Hashable, Sendable {
         if let from {
             guard let position = StreamPosition(from) else {
                 throw .validation(
-                    "\"\(from.prefix(64))\" is not an event's offset, \"beginning\", \"oldest\" or \"latest\"",
+                    "\"\(from.prefix(64))\" is not an offset, \"beginning\", \"oldest\" or \"latest\"",
                     field: "from")
             }
             self.position = position

@@ -145,8 +145,8 @@ public struct HistoryEntry: Hashable, Sendable {
     /// Version 1 does not tell a taken message's priority and delivery, version 2 knows no messages to other
     /// actors, version 3 no interrupted attempts, version 4 no branches and nothing that is undone,
     /// version 5 no results of steps that failed, version 6 no versions of the code, version 7 no errors with
-    /// a value, version 8 no input digest, version 9 no senders of messages. An entry is written in the oldest
-    /// version that can hold it.
+    /// a value, version 8 no input digest, version 9 no senders of messages. An entry is written in the
+    /// oldest version that can hold it.
     public static let version: UInt8 = 10
     /// How many failed attempts a step's entry keeps.
     public static let failuresMax = 20

@@ -1,6 +1,7 @@
 import ByteCoding
 
-/// A position in a distributed trace, as defined by [W3C Trace Context](https://www.w3.org/TR/trace-context/).
+/// A position in a distributed trace, as defined by [W3C Trace
+/// Context](https://www.w3.org/TR/trace-context/).
 public struct TraceContext: Hashable, Sendable {
     /// The maximum length of `tracestate`. The standard asks vendors to propagate at least this much.
     public static let stateBytesMax = 512
@@ -50,7 +51,8 @@ public struct TraceContext: Hashable, Sendable {
         return number
     }
 
-    /// Removes whole entries from the end until the state fits. Drops a state that is not a valid header value.
+    /// Removes whole entries from the end until the state fits. Drops a state that is not a valid header
+    /// value.
     private static func boundedState(_ state: String) -> String? {
         var bytes = Array(state.utf8.prefix(stateBytesMax + 1))[...]
         if bytes.count > stateBytesMax { bytes = bytes[..<(bytes.lastIndex(of: UInt8(ascii: ",")) ?? 0)] }

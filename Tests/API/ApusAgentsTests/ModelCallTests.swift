@@ -24,8 +24,9 @@ private struct Forecaster: DurableActor {
         do {
             guard mode != "call" else {
                 let request = ModelRequest(messages: [.user("Rome?")])
-                return
-                    "\(try await workflow.callModel("ask", model: model, request, output: Forecast.self, options: options).degrees)"
+                let forecast = try await workflow.callModel(
+                    "ask", model: model, request, output: Forecast.self, options: options)
+                return "\(forecast.degrees)"
             }
             let result = try await workflow.generate(
                 "ask", model: model, messages: [.user("Rome?")], tools: [lookup], output: Forecast.self,

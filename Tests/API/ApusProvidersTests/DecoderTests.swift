@@ -137,7 +137,8 @@ struct AnthropicDecoderTests {
         #expect(response.usage == TokenUsage(inputTokens: 7, outputTokens: 8, cachedInputTokens: 4))
         let writer = AnthropicRequest(model: "m", defaultOutputTokensMax: 1)
         let expected = """
-            [{"role":"assistant","content":[{"type":"thinking","thinking":"","signature":"a\\/b"},\(redacted),\
+            [{"role":"assistant","content":[{"type":"thinking","thinking":"","signature":"a\\/b"},\
+            \(redacted),\
             {"type":"text","text":"AB","citations":[{"n":1.0}]},{"type":"server_tool_use","input":{"q": 1}},\
             {"type":"tool_use","id":"t","name":"f","input":{},"caller":{"type":"direct"}}]}]
             """

@@ -105,7 +105,8 @@ struct MCPServerTests {
                 #expect(response.hasPrefix("200 ") && response.contains("forbidden"), "\(response)")
             }
             let expected = """
-                200 {"jsonrpc":"2.0","id":"a","result":{"content":[{"type":"text","text":"{\\"output\\":0}"}],\
+                200 {"jsonrpc":"2.0","id":"a",\
+                "result":{"content":[{"type":"text","text":"{\\"output\\":0}"}],\
                 "structuredContent":{"output":0},"isError":false}}
                 """
             #expect(try await post(call("tally_count", #""key":"a""#), port, token: token) == expected)

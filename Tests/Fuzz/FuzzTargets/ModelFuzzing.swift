@@ -32,7 +32,8 @@ extension FuzzTarget {
                 #"{"choices":[{"delta":{"content":"\ude00","x":[2]},"finish_reason":"stop"}]}"#,
             ],
             [
-                #"{"choices":[{"delta":{"tool_calls":[{"index":0,"id":"a","function":{"name":"f"},"x":1}]}}]}"#,
+                #"{"choices":[{"delta":{"tool_calls":[{"index":0,"id":"a","#
+                    + #""function":{"name":"f"},"x":1}]}}]}"#,
                 #"{"choices":[{"delta":{"tool_calls":[{"function":{"arguments":"{}"}}]}}]}"#,
                 #"{"choices":[{"finish_reason":"length"}],"usage":{"prompt_tokens":9223372036854775807}}"#,
             ],

@@ -33,8 +33,9 @@ struct TypeSizes {
             var problems: [String] = []
             if size.lines > limit { problems.append("\(size.lines) lines, the limit is \(limit)") }
             if isCoordinator, size.storedProperties > Self.coordinatorPropertiesMax {
+                let limit = Self.coordinatorPropertiesMax
                 problems.append(
-                    "\(size.storedProperties) stored properties, the limit is \(Self.coordinatorPropertiesMax)"
+                    "\(size.storedProperties) stored properties, the limit is \(limit)"
                 )
             }
             return problems.map { Breach(size.source, size.line, "\(name) has \($0)") }

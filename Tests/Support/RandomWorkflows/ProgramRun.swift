@@ -56,7 +56,8 @@ package struct ProgramRun: Hashable, Sendable {
 
     /// - Parameters:
     ///   - saved: is given the run as it is stored, each time that it waits.
-    ///   - inspected: receives a JSON object with `now`, `actor` and `history` each time that the run is idle.
+    ///   - inspected: receives a JSON object with `now`, `actor` and `history` each time that the run is
+    ///     idle.
     /// - Throws: a `Difference`.
     package func check(saved: ((String) -> Void)? = nil, inspected: ((String) -> Void)? = nil) throws {
         let world = OutsideWorld()

@@ -4,11 +4,11 @@ import ApusModels
 public enum KeywordResponder {
     /// The reply to a prompt that contains the word "story". It is long enough to interrupt.
     public static let story = """
-        A swift left its nest in August and did not land for ten months. It ate in the air, drank from lakes \
-        without stopping, and slept in short glides high above the clouds. It crossed the sea, the desert and \
-        the forest, and it never lost track of where it had been. Storms pushed it off course more than once, \
-        but each time it resumed from the last place that it remembered. In May it returned to the same roof, \
-        found the same gap under the same tile, and folded its wings. The end.
+        A swift left its nest in August and did not land for ten months. It ate in the air, drank from \
+        lakes without stopping, and slept in short glides high above the clouds. It crossed the sea, the \
+        desert and the forest, and it never lost track of where it had been. Storms pushed it off course \
+        more than once, but each time it resumed from the last place that it remembered. In May it \
+        returned to the same roof, found the same gap under the same tile, and folded its wings. The end.
         """
 
     /// Calls each tool that the prompt mentions, reports the results of calls, or repeats the prompt.

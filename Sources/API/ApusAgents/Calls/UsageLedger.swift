@@ -62,7 +62,8 @@ struct UsageLedger {
         return usage
     }
 
-    /// Returns the scope that a call is charged to: the enclosing `generate`, the running answer or the actor.
+    /// Returns the scope that a call is charged to: the enclosing `generate`, the running answer or the
+    /// actor.
     func enclosingScope(_ toolScope: String?) throws -> String {
         try AgentSchema.usage.create(in: db)
         if let toolScope, try !lineage(of: toolScope).isEmpty { return toolScope }

@@ -150,7 +150,10 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 !isAllowed ? .failed : reply.treatments[place].needsApproval ? .awaitingApproval : .running
             let output = isAllowed ? nil : "Not run: a response can have at most \(Self.callsMax) tool calls."
             try turn.db.execute(
-                "INSERT INTO agent_calls VALUES (\(exchange), \(key.position), \(place), \(state), NULL, \(output))"
+                """
+                INSERT INTO agent_calls \
+                VALUES (\(exchange), \(key.position), \(place), \(state), NULL, \(output))
+                """
             )
         }
         turn.publish(.changed, in: key)
@@ -172,7 +175,10 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             },
             commit: { turn, text in
                 try turn.db.execute(
-                    "INSERT OR REPLACE INTO agent_summaries VALUES (\(last.exchange), \(last.position), \(text))"
+                    """
+                    INSERT OR REPLACE INTO agent_summaries \
+                    VALUES (\(last.exchange), \(last.position), \(text))
+                    """
                 )
             })
         guard case .failure(let reason) = result else {

@@ -14,7 +14,8 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
 
     /// The text, up to 256 KiB.
     public var content: String
-    /// Identifies the prompt within the chat, so that sending it twice has no effect. The default is generated.
+    /// Identifies the prompt within the chat, so that sending it twice has no effect. The default is
+    /// generated.
     public var id: String?
     /// The default is ``BusyPolicy/queue``.
     public var whenBusy: BusyPolicy?

@@ -47,7 +47,10 @@ struct ModelContext {
         let transcript = Transcript(db: db)
         summary = try db.first(
             Summary.self,
-            "SELECT exchange, position, text FROM agent_summaries ORDER BY exchange DESC, position DESC LIMIT 1"
+            """
+            SELECT exchange, position, text FROM agent_summaries \
+            ORDER BY exchange DESC, position DESC LIMIT 1
+            """
         )
         recent = try transcript.messages(
             where: """

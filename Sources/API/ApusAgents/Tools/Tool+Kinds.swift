@@ -12,7 +12,8 @@ extension Tool {
     ///   - name: Up to 64 ASCII letters, digits, underscores and hyphens.
     ///   - description: Tells the model when to use the tool.
     ///   - needsApproval: Which calls wait for approval.
-    ///   - retry: Applies to errors that advise a retry, such as HTTP status 503. Other errors reach the model
+    ///   - retry: Applies to errors that advise a retry, such as HTTP status 503. Other errors reach the
+    ///     model
     ///     immediately. With `.never`, a call that a crash interrupted is not repeated.
     ///   - timeout: The time limit of one attempt.
     ///   - effect: The side effect.

@@ -9,7 +9,8 @@ import Synchronization
 /// Runs the `authorize` of one kind on a thread of its own, so that a trap or an endless loop in it refuses a
 /// request and stops neither connections nor shards. The threads end when no request comes.
 ///
-/// An asynchronous `authorize` runs on the same thread between its suspension points, with the same protection.
+/// An asynchronous `authorize` runs on the same thread between its suspension points, with the same
+/// protection.
 package final class Authorizer: Sendable {
     private struct Question: Sendable {
         var caller: Caller

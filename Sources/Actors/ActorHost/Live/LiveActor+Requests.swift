@@ -36,7 +36,8 @@ extension LiveActor {
         }
     }
 
-    /// Rejects a request that needs the code of a parked actor. A call from another actor waits for the release.
+    /// Rejects a request that needs the code of a parked actor. A call from another actor waits for the
+    /// release.
     func refuseParked(_ request: ShardRequest, _ rejection: ActorError) {
         if !log.calls.suspend(request) { shard.answerRead(request, with: .failure(rejection)) }
     }

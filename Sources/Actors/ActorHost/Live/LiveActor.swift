@@ -10,8 +10,9 @@ import ScheduleCore
 import TimeAndChance
 import WorkflowCore
 
-/// An actor in memory. It connects its parts and its run to the shard, runs one turn at a time, and writes their
-/// changes as records. A feature belongs in an `ActorPart`, and a change of the lifecycle in an `ActorProcedure`.
+/// An actor in memory. It connects its parts and its run to the shard, runs one turn at a time, and writes
+/// their changes as records. A feature belongs in an `ActorPart`, and a change of the lifecycle in an
+/// `ActorProcedure`.
 ///
 /// Sound to share: the mutable state is used only by the thread that runs its shard.
 final class LiveActor: @unchecked Sendable {

@@ -193,8 +193,8 @@ final class Inbox {
 
     // MARK: Answers
 
-    /// Records a response for an actor that this node's code cannot load, so that the response is not lost and
-    /// does not block its stream.
+    /// Records a response for an actor that this node's code cannot load, so that the response is not lost
+    /// and does not block its stream.
     private func keepAnswer(_ message: ActorMessage, _ place: MessagePlace) -> Reception {
         do {
             guard let stored = try shard.store.actor(at: message.target, in: log.id),

@@ -163,7 +163,8 @@ final class QueuePart: ActorPart {
     }
 
     /// Queues a client's message.
-    /// - Parameter waits: whether the request is answered when the message is completed, not when it is stored.
+    /// - Parameter waits: whether the request is answered when the message is completed, not when it is
+    ///   stored.
     func send(
         _ body: Payload, to queue: String, _ options: MessageOptions, waits: Bool, _ timeout: UInt64?,
         _ request: ShardRequest, _ host: any QueueHost

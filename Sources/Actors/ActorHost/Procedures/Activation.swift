@@ -44,8 +44,8 @@ struct Activation: ActorProcedure {
             var operations: [TurnOperation] = input.map { [.set(.input, $0)] } ?? []
             operations += created.operations + woken.operations + actor.sending(posts)
             // A client that lost the response must learn from its retry that it created the actor (A13).
-            return operations
-                + (request.map { parts.deduplication.remember($0, .reply(ReplyRecord.creation), actor) } ?? [])
+            guard let request else { return operations }
+            return operations + parts.deduplication.remember(request, .reply(ReplyRecord.creation), actor)
         }
         if !events.isEmpty { actor.whenCommitted { log.subscriptions.publish(events, of: address) } }
     }
@@ -56,7 +56,8 @@ struct Activation: ActorProcedure {
         at time: Timestamp, replacing tombstone: Tombstone?, wake: WakeTime, _ content: () -> [TurnOperation]
     ) throws(ActorError) {
         let inherited = tombstone.map { parts.deduplication.inherit(from: $0) } ?? []
-        // Only the number of client sessions has no limit. Their entries come last, and may need more records.
+        // Only the number of client sessions has no limit. Their entries come last, and may need more
+        // records.
         var bytes = 0
         let fitting = inherited.prefix {
             bytes += $0.byteCount

@@ -8,7 +8,8 @@ import WorkflowCore
 
 /// Handles user code that traps or blocks a thread, and quarantines the actor if that happens too often.
 struct CodeFaults: ActorProcedure {
-    /// The number of threads that an actor's timed-out effects and actions may block before it is quarantined.
+    /// The number of threads that an actor's timed-out effects and actions may block before it is
+    /// quarantined.
     static let overdueThreadsMax = 8
 
     let actor: LiveActor

@@ -60,8 +60,8 @@ struct Deactivation: ActorProcedure {
         log.actors.unload(actor)
     }
 
-    /// Leaves because the partition is handed over. An actor that is in a turn stays, and the turn counts if it
-    /// is committed before the epoch ends.
+    /// Leaves because the partition is handed over. An actor that is in a turn stays, and the turn counts if
+    /// it is committed before the epoch ends.
     func leaveForHandover() {
         guard actor.lifecycle.isActive, actor.turn == nil else { return }
         parts.stop(with: .moved, actor)
@@ -181,7 +181,8 @@ struct Deactivation: ActorProcedure {
 
     // MARK: Rejected records
 
-    /// Leaves memory after a record was rejected, so that the next activation starts from the last written one.
+    /// Leaves memory after a record was rejected, so that the next activation starts from the last written
+    /// one.
     ///
     /// A management command that caused the record gets the error. Otherwise the run caused it, and stalls.
     func discard(because error: ActorError) {

@@ -23,7 +23,8 @@ struct Compensations {
     /// Makes the compensation of a step due, and returns the operations for the step's record.
     func add(_ step: StepExecution, _ result: OperationResult?) -> [TurnOperation] {
         guard step.request.rollback != nil else { return [] }
-        // Compensations run in the reverse order of their entries, which must be the order of the steps' ends.
+        // Compensations run in the reverse order of their entries, which must be the order of the steps'
+        // ends.
         let operations = run.state.core.history.rollback(of: step.node).map(remove) ?? []
         let node = run.state.core.history.addRollback(to: step.node)
         register(step.request, at: step.node, result)

@@ -133,7 +133,8 @@ struct RunMessages {
         }
     }
 
-    /// The wait that takes the next message of a queue; nil if there is none, or if that depends on the message.
+    /// The wait that takes the next message of a queue; nil if there is none, or if that depends on the
+    /// message.
     func firstWait(on queue: String) -> RunCore.Ticket? {
         waits.first { $0.queues.contains(queue) }.flatMap { $0.selector == nil ? $0.ticket : nil }
     }

@@ -46,7 +46,8 @@ struct ScopeRunner {
         stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
         prune(loop, current: iteration + 1)
         let next = run.state.core.history.enter(iteration: iteration + 1, of: loop)
-        // The next record stores this progress, but a loop without operations must not accumulate it for ever.
+        // The next record stores this progress, but a loop without operations must not accumulate it for
+        // ever.
         guard run.host.commit.isLarge else { return call.resume(.success(next)) }
         run.host.record([]) { call.resume(.success(next)) }
     }
@@ -132,8 +133,8 @@ struct ScopeRunner {
         guard version <= latest else {
             throw run.stall(
                 """
-                the run uses version \(version) of "\(run.state.core.history.path(of: node))", but this code supports \
-                only versions up to \(latest)
+                the run uses version \(version) of "\(run.state.core.history.path(of: node))", \
+                but this code supports only versions up to \(latest)
                 """)
         }
         return version

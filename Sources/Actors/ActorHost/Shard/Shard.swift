@@ -7,7 +7,8 @@ import Logging
 import PartitionStore
 import TimeAndChance
 
-/// A share of a node's partitions, with their timers and their batch for the journal, on one thread at a time.
+/// A share of a node's partitions, with their timers and their batch for the journal, on one thread at a
+/// time.
 ///
 /// While user code runs, the shard may continue on another thread (`ShardExecutor`). Work for other actors
 /// therefore never waits on the stack, but always in a queue.

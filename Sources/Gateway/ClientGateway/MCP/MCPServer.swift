@@ -3,10 +3,11 @@ import ApusIdentifiers
 import ClientProtocol
 import NIOHTTP1
 
-/// The Model Context Protocol over HTTP, without I/O and without sessions, so any node can answer any request.
+/// The Model Context Protocol over HTTP, without I/O and without sessions, so any node can answer any
+/// request.
 ///
-/// It speaks revision 2026-07-28, in which each request names its version, and the earlier revisions that begin
-/// with `initialize`. A tool call becomes an ordinary request, which passes the usual access checks.
+/// It speaks revision 2026-07-28, in which each request names its version, and the earlier revisions that
+/// begin with `initialize`. A tool call becomes an ordinary request, which passes the usual access checks.
 package struct MCPServer: Sendable {
     enum Outcome {
         case response(HTTPAnswer)
@@ -54,7 +55,8 @@ package struct MCPServer: Sendable {
             let text = "expected one JSON-RPC 2.0 object; batches are not supported"
             return .response(MCPCall().failure(.invalidRequest, text))
         }
-        // A notification needs no response, and this server sends no requests to which a client could respond.
+        // A notification needs no response, and this server sends no requests to which a client could
+        // respond.
         guard let id = message["id"], message["result"] == nil, message["error"] == nil else {
             return .response(HTTPAnswer(status: .accepted, body: []))
         }
