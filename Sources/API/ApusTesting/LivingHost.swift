@@ -20,6 +20,9 @@ final class LivingHost: ActorService {
         var reply: @Sendable (Result<ActorReply, ActorError>) -> Void
         /// At the host that has it now.
         var token: RequestToken?
+        /// The life that received the call last. A crash during `submit` must not send it there twice.
+        var life: Int?
+        let fence = StreamFence()
     }
 
     private struct Subscription {
@@ -177,9 +180,13 @@ final class LivingHost: ActorService {
     }
 
     private func send(_ number: UInt64) {
-        let work = state.withLock { state in state.calls[number].map { ($0.request, state.life) } }
-        guard case (var request, let life)? = work else { return }
-        request.prepareRetry(after: request.stream?.progress ?? .none)
+        let work = state.withLock { state -> (Call, Life)? in
+            guard let call = state.calls[number], call.life != state.life.number else { return nil }
+            state.calls[number]?.life = state.life.number
+            return (call, state.life)
+        }
+        guard let (call, life) = work else { return }
+        let request = call.fence.prepare(call.request, attempt: life.number)
         let token = life.host.submit(request) { [weak self] result in
             self?.answer(number, result, life.number)
         }

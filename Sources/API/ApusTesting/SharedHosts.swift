@@ -24,6 +24,7 @@ final class SharedHosts: ActorService {
         var attempt = 0
         var node = 0
         var token: RequestToken?
+        let fence = StreamFence()
     }
 
     private struct Subscription {
@@ -198,15 +199,15 @@ final class SharedHosts: ActorService {
 
     /// Each attempt is replaced at most once, because two attempts would both write to a streamed reply.
     private func send(_ number: UInt64, replacing previous: Int) {
-        let work = state.withLock { state -> (ActorRequest, ActorHost, attempt: Int)? in
+        let work = state.withLock { state -> (Call, ActorHost)? in
             guard var call = state.calls[number], call.attempt == previous else { return nil }
             call.node = state.owners[partition(of: call.request.target)]
             (call.attempt, call.token) = (call.attempt + 1, nil)
             state.calls[number] = call
-            return state.nodes[call.node].map { (call.request, $0.host, call.attempt) }
+            return state.nodes[call.node].map { (call, $0.host) }
         }
-        guard case (var request, let host, let attempt)? = work else { return }
-        request.prepareRetry(after: request.stream?.progress ?? .none)
+        guard let (call, host) = work else { return }
+        let (request, attempt) = (call.fence.prepare(call.request, attempt: call.attempt), call.attempt)
         let token = host.submit(request) { [weak self] result in self?.answer(number, result, attempt) }
         state.withLock { if $0.calls[number]?.attempt == attempt { $0.calls[number]?.token = token } }
     }

@@ -1,0 +1,39 @@
+import ClientProtocol
+import Synchronization
+
+/// Lets only the latest attempt of a request write to its streamed reply.
+///
+/// The threads of a host keep running for a moment after a simulated crash. Without the fence, they could
+/// deliver a value that the next host delivers again.
+final class StreamFence: Sendable {
+    private let latest = Mutex(0)
+
+    /// Returns the request for an attempt, and blocks the attempts with lower numbers.
+    func prepare(_ request: ActorRequest, attempt: Int) -> ActorRequest {
+        guard let stream = request.stream else { return request }
+        latest.withLock { $0 = max($0, attempt) }
+        var request = request
+        request.prepareRetry(after: stream.progress)
+        request.stream = Writer(fence: self, stream: stream, attempt: attempt)
+        return request
+    }
+
+    private final class Writer: ReplyStream {
+        let fence: StreamFence
+        let stream: any ReplyStream
+        let attempt: Int
+
+        init(fence: StreamFence, stream: any ReplyStream, attempt: Int) {
+            (self.fence, self.stream, self.attempt) = (fence, stream, attempt)
+        }
+
+        var hasCredit: Bool { stream.hasCredit }
+        var progress: StreamProgress { stream.progress }
+
+        func attach(_ signal: @escaping @Sendable (StreamSignal) -> Void) -> StreamStart {
+            fence.latest.withLock { $0 == attempt ? stream.attach(signal) : StreamStart(credit: 0) }
+        }
+
+        func yield(_ part: ReplyPart) { fence.latest.withLock { if $0 == attempt { stream.yield(part) } } }
+    }
+}
