@@ -89,8 +89,8 @@ func start(_ name: String, _ uses: [Target.Dependency]) -> Target {
 /// What exists for tests alone.
 func support(_ name: String, _ uses: [Target.Dependency] = [], optimised: Bool = false) -> Target {
     // These targets are in no product, so packages that depend on Apus accept the unsafe flags.
-    // `make test` builds without debug information, but tests of traps need line tables.
-    let settings = house + (optimised ? [.unsafeFlags(["-O", "-Xfrontend", "-gline-tables-only"])] : [])
+    // `make test` builds without debug information, but the tests of traps need it.
+    let settings = house + (optimised ? [.unsafeFlags(["-O", "-Xfrontend", "-g"])] : [])
     return .target(
         name: name, dependencies: common + uses, path: "Tests/Support/\(name)", swiftSettings: settings)
 }

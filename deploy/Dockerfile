@@ -9,7 +9,7 @@ FROM swift:6.3-bookworm AS build
 WORKDIR /apus
 COPY Scripts/install-missing Scripts/install-missing
 # The last one is for the calls that the announced programs make (URLSession).
-RUN Scripts/install-missing libsqlite3-dev libuv1-dev libssl-dev libcurl4-openssl-dev
+RUN Scripts/install-missing libsqlite3-dev libuv1-dev libssl-dev zlib1g-dev libcurl4-openssl-dev
 COPY Package.swift ./
 COPY Sources Sources
 COPY Tests Tests
