@@ -12,10 +12,10 @@ PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting
 NEW_MODULES = ApusAgents ApusModels ApusProviders
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Identifiers|Linearizability|MeshProtocol|ReplicationRounds|Tidy|TimeAndChance)Tests\.
-# Debug information and the index make the build of all tests much slower. A separate folder keeps the flags from
-# invalidating the output of `swift build`.
+# Debug information makes the build of all tests much slower. A separate folder keeps the flags from invalidating
+# the output of `swift build`.
 TEST_FOLDER ?= .build-test
-TEST_BUILD = --scratch-path $(TEST_FOLDER) --disable-index-store -debug-info-format none \
+TEST_BUILD = --scratch-path $(TEST_FOLDER) -debug-info-format none \
 	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld)),-Xswiftc -use-ld=lld)
 DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata zlib1g-dev
 
@@ -54,8 +54,6 @@ test: deps lint ## Check the style, build, and run all tests
 	@./Scripts/install-missing binutils curl python3 python3-venv
 	./Scripts/python-env --check
 	python3 -B -m doctest Benchmarks/compare.py
-	@# SwiftPM searches the index for XCTest cases. There are none, but the folders must exist.
-	index="$$(swift build $(TEST_BUILD) --show-bin-path)/index/store/v5" && mkdir -p "$$index/units" "$$index/records"
 	swift build --build-tests $(TEST_BUILD)
 	./Scripts/count-instructions $(TEST_FOLDER)/debug
 	./Scripts/run-tests $(TEST_FOLDER)/debug

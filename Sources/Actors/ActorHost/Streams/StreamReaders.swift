@@ -178,7 +178,7 @@ final class StreamReaders {
             throw ActorError.notFound(address)
         }
         func runEnd() throws -> StreamEnd? {
-            guard let status = try stored.runRecord()?.status, status.hasEnded else { return nil }
+            guard let status = stored.runRecord()?.status, status.hasEnded else { return nil }
             let hasNoRun =
                 try status == .completed && store.items(of: stored.id, in: id, space: .history).isEmpty
             return hasNoRun ? nil : StreamEnd(status)
