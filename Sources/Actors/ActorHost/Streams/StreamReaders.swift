@@ -178,7 +178,8 @@ final class StreamReaders {
             throw ActorError.notFound(address)
         }
         func runEnd() throws -> StreamEnd? {
-            guard let status = stored.runRecord()?.status, status.hasEnded else { return nil }
+            let record = try stored.runRecord()
+            guard let status = record?.status, status.hasEnded else { return nil }
             let hasNoRun =
                 try status == .completed && store.items(of: stored.id, in: id, space: .history).isEmpty
             return hasNoRun ? nil : StreamEnd(status)
