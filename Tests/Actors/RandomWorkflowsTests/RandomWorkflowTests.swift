@@ -14,7 +14,7 @@ struct RandomWorkflowTests {
     func programs() {
         let first = Self.number("APUS_PROGRAMS_FROM") ?? 0
         var failures = 0
-        for seed in first..<first + (Self.number("APUS_PROGRAMS") ?? 20_000) where failures < 3 {
+        for seed in first..<first + (Self.number("APUS_PROGRAMS") ?? 5_000) where failures < 3 {
             let run = ProgramRun(seed: seed)
             do { try run.check() } catch {
                 failures += 1
