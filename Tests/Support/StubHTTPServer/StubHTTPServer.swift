@@ -73,9 +73,15 @@ public struct StubResponse: Sendable {
 
     /// Sends a whole response.
     public func send(_ status: Int = 200, headers: [String: String] = [:], body: [UInt8] = []) async throws {
-        try await start(status, headers: headers.merging(["Content-Length": "\(body.count)"]) { $1 })
-        if !body.isEmpty { try await write(body) }
-        try await end()
+        let headers = headers.merging(["Content-Length": "\(body.count)"]) { $1 }
+        let head = HTTPResponseHead(
+            version: .http1_1, status: .init(statusCode: status), headers: HTTPHeaders(Array(headers)))
+        // The client may send its next request after the last byte, so all parts go out in one tick.
+        try await channel.eventLoop.flatSubmit { [channel] in
+            channel.write(HTTPServerResponsePart.head(head), promise: nil)
+            channel.write(HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(bytes: body))), promise: nil)
+            return channel.writeAndFlush(HTTPServerResponsePart.end(nil))
+        }.get()
     }
 
     public func start(_ status: Int = 200, headers: [String: String] = [:]) async throws {
