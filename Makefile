@@ -12,8 +12,8 @@ PUBLIC_MODULES = Apus ApusNode ApusClient ApusHTTP ApusTesting
 NEW_MODULES = ApusAgents ApusModels ApusProviders
 # Test targets that need no sockets, child processes or long simulations.
 FAST_TESTS = ^(\w+Core|ByteCoding|ClientProtocol|ClientRouting|DeclaredTypes|Identifiers|Linearizability|MeshProtocol|ReplicationRounds|Tidy|TimeAndChance)Tests\.
-# Debug information makes the build of all tests much slower. A separate folder keeps the flags from invalidating
-# the output of `swift build`.
+# Debug information makes the demo and the tests build much more slowly. A separate folder keeps the flags
+# from invalidating the output of `swift build`.
 TEST_FOLDER ?= .build-test
 TEST_BUILD = --scratch-path $(TEST_FOLDER) -debug-info-format none \
 	$(if $(and $(filter Linux,$(shell uname)),$(shell command -v ld.lld)),-Xswiftc -use-ld=lld)
@@ -46,9 +46,9 @@ deps: ## Install missing C libraries
 
 run: deps ## Run the demo: kill a busy node and verify that no data is lost
 	@for product in announced outside-world apus demo; do \
-		swift build -c release --product $$product || exit 1; \
+		swift build --product $$product $(TEST_BUILD) || exit 1; \
 	done
-	@.build/release/demo
+	@$(TEST_FOLDER)/debug/demo
 
 test: deps lint ## Check the style, build, and run all tests
 	@./Scripts/install-missing binutils curl python3 python3-venv
