@@ -1,7 +1,7 @@
 import StreamCore
 import Synchronization
 
-/// What a running attempt can ask of its host, from any thread. Calls for an attempt that has ended are
+/// The host operations that an attempt can call from any thread. Calls for an attempt that has ended are
 /// ignored.
 package protocol AttemptControl: AnyObject, Sendable {
     func heartbeat(attempt: Int)

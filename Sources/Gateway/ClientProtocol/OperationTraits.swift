@@ -2,7 +2,7 @@ import AccessCore
 
 /// How the gateway, the cluster and the actor host treat an operation.
 package struct OperationTraits: Sendable {
-    /// What the operation does to an actor that is not in memory.
+    /// The effect of the operation on an actor that is not in memory.
     package enum Activation: Sendable {
         /// The operation reads stored data, so it is answered even during one of the actor's turns.
         case never

@@ -69,7 +69,7 @@ struct ModelCallTests {
         #expect(model.requests.first?.outputSchema?["required"] == ["degrees"])
     }
 
-    @Test("A tool that needs approval is rejected, because nobody could approve it")
+    @Test("A tool that needs approval is rejected, because no user could approve it")
     func approval() async throws {
         let (output, usage, _) = try await run("approval", ScriptedModel())
         #expect(output.contains("only `chat` supports"))

@@ -38,7 +38,7 @@ private final class EchoingAdministration: ClusterAdministration {
         }
     }
 
-    @Test("An EventSource is told to reconnect while the node is starting")
+    @Test("An EventSource receives a retry delay while the node is starting")
     func eventSourceDuringStart() async throws {
         try await Self.with { http, service, _ in
             service.wait(for: .startingInCluster)
