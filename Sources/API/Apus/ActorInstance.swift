@@ -409,17 +409,11 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
             scheduleNumber: before.scheduleNumber, streams: streams)
         turn.caller = caller
         let result = try body(&turn)
-        if turn.destroys { try kind.definition.onDestroy(&turn) }
+        if turn.effects.destroys { try kind.definition.onDestroy(&turn) }
         if let failure = turn.encodingFailure { throw failure }
-        var effects = TurnEffects()
-        effects.broadcasts = turn.broadcasts
-        effects.messages = turn.messages
-        effects.posts = turn.posts
-        effects.schedules = turn.schedules
-        effects.streams = turn.streamChanges
-        effects.destroys = turn.destroys
+        var effects = turn.effects
         // The state of an actor that ends is kept nowhere, so it need not be fit for that.
-        if !turn.destroys { effects.state = try keep(turn.state, after: before) }
+        if !effects.destroys { effects.state = try keep(turn.state, after: before) }
         if turn.scheduleNumber != before.scheduleNumber {
             let number = turn.scheduleNumber
             live.withLock { $0.scheduleNumber = number }

@@ -59,7 +59,7 @@ extension StreamSource {
 extension Turn {
     /// Creates a stream, or starts a stream that has ended afresh. Does nothing if the stream is open.
     public mutating func open<Value>(_ stream: DurableStream<Value>) {
-        streamChanges.append(.open(stream.settings))
+        effects.streams.append(.open(stream.settings))
     }
 
     /// Appends a value to a stream when the turn commits.
@@ -67,7 +67,7 @@ extension Turn {
     /// The turn fails with `stream.ended` if the stream was finished and has not been opened again.
     public mutating func append<Value>(_ value: Value, to stream: DurableStream<Value>) {
         do {
-            streamChanges.append(.append(stream.settings, try PayloadCoding.encode(value)))
+            effects.streams.append(.append(stream.settings, try PayloadCoding.encode(value)))
         } catch { encodingFailure = error }
     }
 
@@ -77,7 +77,7 @@ extension Turn {
     /// ``StepAttempt/emit(_:to:)`` throw. In the `commit:` closure of a step, that step's attempt counts as
     /// completed.
     public mutating func finish<Value>(_ stream: DurableStream<Value>, _ end: StreamEnd = .finished) {
-        streamChanges.append(.finish(stream.settings, end))
+        effects.streams.append(.finish(stream.settings, end))
     }
 
     /// Returns the events of a stream, including this turn's changes and everything that a reader has seen.
@@ -88,14 +88,14 @@ extension Turn {
     public func read<Value>(
         _ stream: DurableStream<Value>, after offset: StreamOffset? = nil
     ) throws -> StreamContents<Value> {
-        try streams.read(stream, after: offset, applying: streamChanges, at: now)
+        try streams.read(stream, after: offset, applying: effects.streams, at: now)
     }
 
     /// Returns the offset of a stream's last event, including this turn's changes, or `nil` if the stream
     /// does not exist.
     public func offset<Value>(of stream: DurableStream<Value>) throws -> StreamOffset? {
         var book = streams.snapshot().book
-        try book.apply(streamChanges, at: now.rawValue)
+        try book.apply(effects.streams, at: now.rawValue)
         return book.streams[stream.name]?.header.last
     }
 }

@@ -95,14 +95,14 @@ extension Turn {
     }
 
     /// Cancels the schedule with this name, if there is one.
-    public mutating func cancelSchedule(_ name: String) { schedules.append(.cancel(name)) }
+    public mutating func cancelSchedule(_ name: String) { effects.schedules.append(.cancel(name)) }
 
     private mutating func repeating<Output>(
         _ call: ActionCall<Output>, _ name: String?, _ missed: MissedTimes, _ overlap: OverlappingTimes,
         _ rule: () throws -> ScheduleRule
     ) -> String {
         let chosen = name ?? (try? call.name.get()) ?? ""
-        if name == nil, schedules.contains(where: { $0.name == chosen && $0.isSet }) {
+        if name == nil, effects.schedules.contains(where: { $0.name == chosen && $0.isSet }) {
             // The second would take the place of the first, which nobody wants who writes both.
             encodingFailure = ActorError(
                 .scheduleUnnamed,
@@ -130,7 +130,7 @@ extension Turn {
                 throw ActorError(
                     .scheduleInvalid, "the schedule \(rule.description) would never fire")
             }
-            schedules.append(
+            effects.schedules.append(
                 .set(
                     Schedule(
                         name: name, action: try call.name.get(), input: try call.input.get(), rule: rule,

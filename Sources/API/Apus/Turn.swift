@@ -31,15 +31,10 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// It is `nil` in turns that a run, a schedule or another actor started, and for requests that were
     /// forwarded before a cluster finished upgrading. Therefore never treat `nil` as a trusted caller.
     public internal(set) var caller: RequestContext?
-    var broadcasts: [(event: String, payload: [UInt8])] = []
-    var messages: [OutgoingMessage] = []
-    var posts: [OutgoingPost] = []
-    var schedules: [ScheduleChange] = []
+    var effects = TurnEffects()
     let streams: any StreamSource
-    var streamChanges: [StreamChange] = []
     /// Of the last schedule that this life of the actor has made a name for.
     var scheduleNumber: UInt64
-    var destroys = false
     /// An event or a message that could not be encoded; fails the turn, because half of it must not happen.
     var encodingFailure: (any Error)?
 
@@ -62,7 +57,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     ) {
         do {
             let table = DeclarationTable<Definition.Events>.shared
-            broadcasts.append((try table.name(event), try PayloadCoding.encode(payload)))
+            effects.broadcasts.append((try table.name(event), try PayloadCoding.encode(payload)))
         } catch { encodingFailure = error }
     }
 
@@ -83,7 +78,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
             let table = DeclarationTable<Definition.Queues>.shared
             let options = MessageOptions(priority: priority, deduplicationKey: deduplicationKey)
             try options.validate()
-            messages.append(
+            effects.messages.append(
                 OutgoingMessage(
                     queue: try table.name(queue), body: try PayloadCoding.encode(body),
                     rules: table.group[keyPath: queue].rules, delay: delay, options: options,
@@ -114,14 +109,14 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     ) {
         do {
             let options = MessageOptions(priority: priority, deduplicationKey: deduplicationKey)
-            posts.append(
+            effects.posts.append(
                 try OutgoingPost(
                     body, to: queue, of: ActorAddress.of(kind, key), delay: delay, options: options))
         } catch { encodingFailure = error }
     }
 
     /// Destroys the actor when the turn commits. This deletes its data and frees its key.
-    public mutating func destroy() { destroys = true }
+    public mutating func destroy() { effects.destroys = true }
 }
 
 /// The read-only view of an actor that a query receives.

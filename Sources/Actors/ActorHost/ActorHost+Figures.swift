@@ -41,7 +41,7 @@ extension ActorHost {
                 let actors = shard.partitions.values.map(\.actors)
                 let stalled = actors.reduce(0) { $0 + $1.stalled.count }
                 let unreadable = actors.reduce(0) { $0 + $1.unreadable.count }
-                return (shard.counters, kinds, shard.timers.count, stalled, unreadable)
+                return (shard.counters, kinds, shard.partitions.timerCount, stalled, unreadable)
             }
             total.add(own.0)
             live.merge(own.1, uniquingKeysWith: +)

@@ -224,7 +224,7 @@ public final class ActorHost: ActorService {
         var served = 0
         for shard in shards {
             let (counters, count, due, own) = await shard.executor.run {
-                (shard.counters, shard.live.count, shard.timers.count, shard.partitions.served.count)
+                (shard.counters, shard.live.count, shard.partitions.timerCount, shard.partitions.served.count)
             }
             served += own
             total.add(counters)

@@ -8,7 +8,7 @@ struct TimerCoreTests {
     @Test("W30: earliest first, ties in the order of scheduling, a new deadline in place of the old")
     func order() {
         var timers = TimerCore<String>()
-        #expect(timers.next() == nil && timers.popDue(.max) == [])
+        #expect(timers.next() == nil && timers.popAll(.max) == [])
         timers.schedule("late", at: 30)
         timers.schedule("a", at: 10)
         timers.schedule("b", at: 10)
@@ -18,13 +18,13 @@ struct TimerCoreTests {
         timers.cancel("gone")
         timers.cancel("never")
         #expect(timers.count == 4 && timers.next() == 10)
-        #expect(timers.popDue(9) == [])
-        #expect(timers.popDue(10, limit: 1) == ["a"])
-        #expect(timers.popDue(29) == ["b", "moved"])
-        #expect(timers.popDue(.max) == ["late"])
+        #expect(timers.popAll(9) == [])
+        #expect(timers.popAll(10, limit: 1) == ["a"])
+        #expect(timers.popAll(29) == ["b", "moved"])
+        #expect(timers.popAll(.max) == ["late"])
         #expect(timers.count == 0 && timers.next() == nil)
         timers.schedule("end", at: .max)
-        #expect(timers.popDue(.max - 1) == [] && timers.popDue(.max) == ["end"])
+        #expect(timers.popAll(.max - 1) == [] && timers.popAll(.max) == ["end"])
     }
 
     @Test("W30: random operations against a sorted list")
@@ -35,16 +35,12 @@ struct TimerCoreTests {
             var model: [(key: Int, due: UInt64)] = []
             for _ in 0..<600 {
                 let key = Int.random(in: 0..<40, using: &random)
-                switch Int.random(in: 0..<11, using: &random) {
+                switch Int.random(in: 0..<10, using: &random) {
                 case 0..<6:
                     let due = UInt64.random(in: 0..<100, using: &random)
                     timers.schedule(key, at: due)
                     model.removeAll { $0.key == key }
                     model.append((key, due))
-                case 10:
-                    guard key < 4 else { break }
-                    timers.cancelAll { $0 % 4 == key }
-                    model.removeAll { $0.key % 4 == key }
                 case 6..<8:
                     timers.cancel(key)
                     model.removeAll { $0.key == key }
@@ -54,12 +50,20 @@ struct TimerCoreTests {
                     // A stable sort keeps the order of scheduling among equals.
                     let due = Array(
                         model.filter { $0.due <= now }.sorted { $0.due < $1.due }.prefix(limit).map(\.key))
-                    #expect(timers.popDue(now, limit: limit) == due)
+                    #expect(timers.popAll(now, limit: limit) == due)
                     model.removeAll { due.contains($0.key) }
                 }
                 #expect(timers.count == model.count)
                 #expect(timers.next() == model.map(\.due).min())
             }
         }
+    }
+}
+
+extension TimerCore {
+    fileprivate mutating func popAll(_ now: UInt64, limit: Int = .max) -> [Key] {
+        var keys: [Key] = []
+        while keys.count < limit, let key = popDue(now) { keys.append(key) }
+        return keys
     }
 }

@@ -85,11 +85,16 @@ struct TurnBodyTests {
         #expect(throws: WireError.unknown(what: "actor field", value: 4)) {
             try TurnBody.decode([0, 2, 4, 0])
         }
-        #expect(throws: WireError.unknown(what: "item space", value: 15)) {
-            try TurnBody.decode([0, 5, 15, 0])
+        #expect(throws: WireError.unknown(what: "item space", value: 127)) {
+            try TurnBody.decode([0, 5, 127, 0])
         }
-        for (index, space) in ItemSpace.allCases.enumerated() {
-            let bytes: [UInt8] = [0, 5, UInt8(index + 1), 1, 9]
+        let released: [ItemSpace] = [
+            .history, .message, .completion, .deduplication, .actionTurn, .event, .outbox, .inbox,
+            .undelivered, .call, .page, .stateEdit, .schedule,
+        ]
+        #expect(released.map(\.rawValue) == Array(1...13))
+        for space in ItemSpace.allCases {
+            let bytes: [UInt8] = [0, 5, space.rawValue, 1, 9]
             #expect(try TurnBody.decode(bytes).operations == [.delete(space, id: [9])])
         }
         #expect(throws: WireError.tooLong(what: "actor key", count: 9, limit: 8)) {

@@ -96,7 +96,7 @@ struct RecordAdmission {
         case .put(.history, _, let value): return format(value, v1: 5, v2: 8)
         case .put(.message, _, let value): return format(value, v1: 2, v2: 2)
         case .put(.schedule, _, let value): return (value.first == 1 ? .v2 : .v3, .storage)
-        case .put(.stream, _, _): return (.v3, .storage)
+        case .put(let space, _, _) where space.rawValue > ItemSpace.schedule.rawValue: return (.v3, .storage)
         case .changeDatabase, .put(.page, _, _), .put(.stateEdit, _, _): return (.v2, .storage)
         case .put(.outbox, _, let value) where value.first == 1:
             guard case .call(let action, _)? = try? ActorMessage.decode(value).content else { return nil }

@@ -81,7 +81,7 @@ extension Shard {
         }
         if entry.resumesRun { log.actors.stalled.remove(key.actor) }
         if let actor { return actor.activation.resumeAfterUpgrade(entry) }
-        timers.schedule(key, at: reading.wall.rawValue)
+        log.timers.schedule(key.actor, at: reading.wall.rawValue)
         checkTimersSoon()
         if log.calls.hasSuspended(to: entry.address) { log.calls.resume(to: entry.address) }
     }

@@ -29,7 +29,7 @@ extension LiveActor {
         next = min(next, deadline)
         guard armed.map({ next < $0 }) ?? true else { return }
         armed = next
-        shard.timers.schedule(timerKey, at: next)
+        log.timers.schedule(id, at: next)
     }
 
     func timerFired() {

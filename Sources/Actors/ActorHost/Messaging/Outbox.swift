@@ -103,12 +103,11 @@ final class Outbox {
                 log.shard.executor.post { log.outbox.noteResult(result, of: shipment) }
             }
         }
-        let key = log.timerKey(.partition)
         guard let due = [core.nextDue, trimAt].compactMap({ $0 }).min() else {
-            return shard.timers.cancel(key)
+            return log.timers.cancel(.partition)
         }
         // The delay is measured on the monotonic clock, but timers use wall time.
-        shard.timers.schedule(key, at: shard.reading.wall.rawValue + (due > now ? due - now : 0))
+        log.timers.schedule(.partition, at: shard.reading.wall.rawValue + (due > now ? due - now : 0))
     }
 
     private func noteResult(_ result: BatchResult, of shipment: OutboxCore.Shipment) {

@@ -34,6 +34,7 @@ final class OwnedPartition: @unchecked Sendable {
     var phase = Phase.leading
 
     private(set) lazy var actors = ActorDirectory(self)
+    private(set) lazy var timers = PartitionTimers(self)
     private(set) lazy var dispatcher = Dispatcher(self)
     private(set) lazy var inbox = Inbox(self)
     private(set) lazy var outbox = Outbox(self)
@@ -91,8 +92,6 @@ final class OwnedPartition: @unchecked Sendable {
 
     /// Partition time.
     func now(_ reading: ClockReading) -> Timestamp { clock.advance(to: reading) }
-
-    func timerKey(_ actor: ActorID) -> Shard.TimerKey { Shard.TimerKey(partition: id, actor: actor) }
 
     // MARK: Log
 
@@ -232,7 +231,7 @@ final class OwnedPartition: @unchecked Sendable {
                 if time <= shard.reading.wall.rawValue, overdue.insert(due.id).inserted {
                     shard.partitions.startsLeft.add(1, ordering: .relaxed)
                 }
-                shard.timers.schedule(timerKey(due.id), at: time)
+                timers.schedule(due.id, at: time)
             }
         } catch {
             shard.logger.error("cannot read partition \(id.rawValue): \(error)")
@@ -246,7 +245,7 @@ final class OwnedPartition: @unchecked Sendable {
 
     /// Repeats a timer whose work failed because the state store is temporarily unreadable.
     func retryRead(of actor: ActorID, after error: StoreError) {
-        shard.timers.schedule(timerKey(actor), at: (shard.reading.wall + .seconds(1)).rawValue)
+        timers.schedule(actor, at: (shard.reading.wall + .seconds(1)).rawValue)
         shard.partitions.failedReads.note(shard.reading.monotonic) { _ in
             shard.logger.error("cannot read partition \(id.rawValue); retrying: \(error)")
         }

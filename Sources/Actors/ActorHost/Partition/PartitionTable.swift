@@ -20,44 +20,29 @@ final class PartitionTable {
     subscript(id: PartitionID) -> OwnedPartition? { byID[id] }
     var values: some Collection<OwnedPartition> { byID.values }
     var served: [PartitionID] { values.filter(\.isServing).map(\.id).sorted() }
+    var timerCount: Int { values.reduce(0) { $0 + $1.timers.count } }
     var hasUnprocessedWork: Bool { !events.isEmpty || !releasing.isEmpty }
 
     func handle(_ arrived: [PartitionEvent], on shard: Shard) {
         performReleases()
         events.append(contentsOf: arrived)
-        // An isolated node loses many partitions at once, so the shard's timers are searched only once.
-        var ended: Set<PartitionID> = []
-        func cancelTimers() {
-            guard !ended.isEmpty else { return }
-            shard.timers.cancelAll { ended.contains($0.partition) }
-            ended = []
-        }
-        func drop(_ id: PartitionID) {
-            guard let log = byID.removeValue(forKey: id) else { return }
-            log.end()
-            ended.insert(id)
-        }
         while let event = events.popFirst() {
             switch event {
             case .standDown(let id, let epoch):
-                if let log = byID[id], log.epoch <= epoch { drop(id) }
+                if let log = byID[id], log.epoch <= epoch { byID.removeValue(forKey: id)?.end() }
             case .lead where shard.isStopping: startsLeft.subtract(1, ordering: .relaxed)
             case .lead(let id, let epoch, let end):
-                drop(id)
-                cancelTimers()
+                byID.removeValue(forKey: id)?.end()
                 byID[id] = OwnedPartition(id: id, end: end, epoch: epoch, shard: shard)
             case .serve(let id, let epoch):
-                cancelTimers()
                 if let log = byID[id], log.epoch == epoch { log.serve() }
             case .committed(let id, let position):
-                cancelTimers()
                 guard let log = byID[id] else { continue }
                 log.commit(position, shard.reading)
                 releasing.append(log)
                 performReleases()
             }
         }
-        cancelTimers()
     }
 
     /// Performs the responses, events and effects whose records are committed (R17).

@@ -45,7 +45,7 @@ struct Deactivation: ActorProcedure {
         let tasks = run.tasks
         actor.whenCommitted {
             guard !tasks.isEmpty else { return log.actors.unload(actor) }
-            shard.timers.schedule(actor.timerKey, at: shard.reading.wall.rawValue + Self.timeoutMicros)
+            actor.log.timers.schedule(actor.id, at: shard.reading.wall.rawValue + Self.timeoutMicros)
             Task(executorPreference: shard.executor) { [actor] in
                 for task in tasks { await task.value }
                 actor.executor.perform { actor.log.actors.unload(actor) }

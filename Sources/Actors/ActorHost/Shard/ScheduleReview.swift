@@ -87,7 +87,7 @@ final class ScheduleReview: @unchecked Sendable {
         guard var book = try? shard.store.schedules(of: key.actor, in: key.partition),
             !book.followZoneRules(at: log.now(shard.reading)).isEmpty
         else { return }
-        shard.timers.schedule(key, at: 0)
+        log.timers.schedule(key.actor, at: 0)
         shard.checkTimersSoon()
     }
 }

@@ -61,7 +61,7 @@ extension Shard {
             try log.streamReaders.add(request, input)
         case .getOrCreate(let input): try getOrCreate(request, log, input: input, mustBeNew: false)
         case .create(let input): try getOrCreate(request, log, input: input, mustBeNew: true)
-        case .destroy, .database: try perform(request, log, creates: false)
+        case .destroy, .database: try perform(request, log)
         case .steer(let steering): try steer(request, log, steering)
         case .action(let name, _):
             let kind = try kind(address)
@@ -71,22 +71,23 @@ extension Shard {
             if request.request.stream == nil, kind.streamActions.contains(name) {
                 throw ActorError.streamRequired
             }
-            try perform(request, log, creates: true)
+            try perform(request, log)
         case .http:
             guard try kind(address).handlesRequests else {
                 throw ActorError(.routeNotFound, "kind \"\(address.kind)\" does not implement onRequest")
             }
-            try perform(request, log, creates: true)
+            try perform(request, log)
         case .send(let queue, _, _), .request(let queue, _, _, _):
             let kind = try kind(address)
             guard kind.queues[queue] != nil else {
                 throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
             }
-            try perform(request, log, creates: true)
+            try perform(request, log)
         }
     }
 
-    private func perform(_ request: ShardRequest, _ log: OwnedPartition, creates: Bool) throws {
+    private func perform(_ request: ShardRequest, _ log: OwnedPartition) throws {
+        let creates = request.request.operation.traits.activation == .creates
         if creates, store.backlogBytes > settings.backlogBytesMax { throw ActorError.overloaded }
         let address = request.request.target
         let actor: LiveActor

@@ -18,11 +18,6 @@ final class Shard: @unchecked Sendable {
     struct TimerKey: Hashable, Sendable {
         var partition: PartitionID
         var actor: ActorID
-
-        /// One word, because a start hashes the keys of all sleeping actors several times.
-        func hash(into hasher: inout Hasher) {
-            hasher.combine(actor.rawValue << 16 ^ UInt64(partition.rawValue))
-        }
     }
 
     let executor = ShardExecutor()
@@ -37,7 +32,8 @@ final class Shard: @unchecked Sendable {
     let courier = Courier()
     let stop = GracefulStop()
     let openDatabases = OpenDatabases()
-    var timers = TimerCore<TimerKey>()
+    /// The earliest deadline of each partition.
+    var timers = TimerCore<PartitionID>()
     var upgradeWaitlist = UpgradeWaitlist()
     /// Sends a request to any actor of the cluster, like a client.
     var ask: (ActorRequest, @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) -> Void = {
@@ -135,9 +131,17 @@ final class Shard: @unchecked Sendable {
     /// Call this after scheduling an overdue timer, because a manual clock gives the thread no deadline.
     func checkTimersSoon() { if !time.clock.isReal { executor.nudge() } }
 
+    /// Takes a bounded number for each round, so that requests get through while thousands of actors wake.
+    private func collectDueTimers() {
+        let now = reading.wall.rawValue
+        while round.due.count < 64, let id = timers.popDue(now) {
+            guard let actor = partitions[id]?.timers.popDue(now) else { continue }
+            round.due.append(TimerKey(partition: id, actor: actor))
+        }
+    }
+
     private func fireTimers() {
-        // A bounded share of a round, so that requests get through while thousands of actors wake.
-        if round.due.isEmpty { round.due.append(contentsOf: timers.popDue(reading.wall.rawValue, limit: 64)) }
+        if round.due.isEmpty { collectDueTimers() }
         while let key = round.due.popFirst() {
             guard let log = partitions[key.partition] else { continue }
             if key.actor == .partition {

@@ -33,29 +33,18 @@ struct TimerCore<Key: Hashable & Sendable>: Sendable {
         compactIfStale()
     }
 
-    /// Cancels the deadlines of all keys that fit.
-    mutating func cancelAll(where fits: (Key) -> Bool) {
-        tickets = tickets.filter { !fits($0.key) }
-        compactIfStale()
-    }
-
     /// The earliest deadline.
     mutating func next() -> UInt64? {
         dropStale()
         return heap.min?.due
     }
 
-    /// Takes out the keys whose deadline is not after `now`, earliest first.
-    mutating func popDue(_ now: UInt64, limit: Int = .max) -> [Key] {
-        var due: [Key] = []
-        while due.count < limit {
-            dropStale()
-            guard let first = heap.min, first.due <= now else { break }
-            heap.removeMin()
-            tickets[first.key] = nil
-            due.append(first.key)
-        }
-        return due
+    /// Removes the key with the earliest deadline, unless that deadline is after `now`.
+    mutating func popDue(_ now: UInt64) -> Key? {
+        guard let due = next(), due <= now else { return nil }
+        let key = heap.removeMin().key
+        tickets[key] = nil
+        return key
     }
 
     mutating func dropStale() {

@@ -88,7 +88,7 @@ final class ActorDirectory {
             if !stored.isTombstone {
                 _ = try activate(stored)
             } else if let expiry = stored.wakeAt, expiry > log.now(shard.reading).rawValue {
-                shard.timers.schedule(log.timerKey(id), at: expiry)
+                log.timers.schedule(id, at: expiry)
             } else {
                 _ = shard.append(ActorCommit.record(of: id, nil, [.destroy]), to: log)
             }
@@ -143,7 +143,7 @@ final class ActorDirectory {
     }
 
     func add(created actor: LiveActor, replacing tombstone: Tombstone?) {
-        if let tombstone { shard.timers.cancel(log.timerKey(tombstone.id)) }
+        if let tombstone { log.timers.cancel(tombstone.id) }
         if actor.slot.actor == nil { occupySlot(with: actor) }
         register(actor)
         newcomers.append(actor.id)
@@ -190,9 +190,9 @@ final class ActorDirectory {
 
     private func remove(_ actor: LiveActor) {
         if let wake = actor.deactivation.nextWake {
-            shard.timers.schedule(actor.timerKey, at: wake)
+            log.timers.schedule(actor.id, at: wake)
         } else {
-            shard.timers.cancel(actor.timerKey)
+            log.timers.cancel(actor.id)
         }
         if actor.lifecycle.departure?.resumesCalls == true { log.calls.resume(to: actor.address) }
         actor.lifecycle.finishUnloading()
