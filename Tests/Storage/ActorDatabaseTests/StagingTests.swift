@@ -131,7 +131,7 @@ struct StagingTests {
     @Test("A migration larger than the memory limit and the turn limit runs through temporary files")
     func spilling() throws {
         let table = ItemTable()
-        let limits = DatabaseLimits(changedBytesMax: 1 << 20, memoryBytesMax: 56 << 20)
+        let limits = DatabaseLimits(changedBytesMax: 1 << 20, statementTime: nil, memoryBytesMax: 56 << 20)
         let database = ActorDatabase(source: table, limits: limits)
         var migrations: [SQL] = []
         for migration in [
