@@ -2,6 +2,7 @@
 @_exported import struct AccessCore.AccessRequest
 @_exported import struct AccessCore.AccessScopes
 @_exported import struct AccessCore.Caller
+@_exported import struct AccessCore.Claims
 @_exported import struct AccessCore.ConnectionID
 @_exported import struct AccessCore.RequestContext
 @_exported import struct AccessCore.TraceContext

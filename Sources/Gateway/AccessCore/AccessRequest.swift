@@ -20,6 +20,20 @@ public struct AccessRequest: Hashable, Sendable {
         /// Sends an HTTP request to `onRequest`. It is a reserved action, so that existing `switch`
         /// statements stay exhaustive; match it before `.action`.
         public static let httpRequest = action("@request")
+        /// Cancels the run with a token that has the `cancel` scope. Match it before `.action`.
+        public static let cancelRun = action("@cancel")
+
+        /// The name in a JWT's list of operations.
+        package var permission: String {
+            switch self {
+            case .create: "create"
+            case .action(let name): name.hasPrefix("@") ? String(name.dropFirst()) : "action:\(name)"
+            case .send(let queue): "queue:\(queue)"
+            case .subscribe(let event): "event:\(event)"
+            case .awaitRun: "await"
+            case .read: "read"
+            }
+        }
     }
 
     /// The method and the path of a request to `onRequest`.

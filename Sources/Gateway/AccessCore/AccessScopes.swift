@@ -12,12 +12,21 @@ public struct AccessScopes: OptionSet, Hashable, Sendable {
     public static let operate = Self(rawValue: 4)
     /// To look at the cluster and change it, and to say who else may come.
     public static let cluster = Self(rawValue: 8)
+    /// To follow an actor's state and the status of its run, without its history or database. `read`
+    /// includes it.
+    public static let follow = Self(rawValue: 16)
+    /// To cancel runs. `operate` includes it.
+    public static let cancel = Self(rawValue: 32)
 
+    /// The scopes that together include every permission.
     public static let all: Self = [.read, .call, .operate, .cluster]
 
     private static let named: [(String, Self)] = [
-        ("read", .read), ("call", .call), ("operate", .operate), ("cluster", .cluster),
+        ("read", .read), ("call", .call), ("operate", .operate), ("cluster", .cluster), ("follow", .follow),
+        ("cancel", .cancel),
     ]
+
+    package static var allNames: [String] { named.map(\.0) }
 
     /// - Returns: nil if there is no scope of that name.
     public init?(name: String) {
@@ -29,4 +38,12 @@ public struct AccessScopes: OptionSet, Hashable, Sendable {
 
     /// With what goes with them.
     var implied: Self { contains(.operate) ? union([.read, .call]) : self }
+
+    /// Whether these scopes, or the narrower scopes that they include, cover `needed`.
+    public func allow(_ needed: Self) -> Bool {
+        var granted = implied
+        if granted.contains(.read) { granted.insert(.follow) }
+        if granted.contains(.operate) { granted.insert(.cancel) }
+        return granted.isSuperset(of: needed)
+    }
 }

@@ -2,11 +2,18 @@ import ApusIdentifiers
 
 /// Who asks from outside, and what that one may do.
 public struct Caller: Hashable, Sendable {
-    /// The name of the token that was shown; nil: none was.
+    /// The name of the caller's token, `jwt:SUBJECT` for a JWT, or `nil` if the node does not require tokens.
     public var name: String?
+    /// The claims of the caller's JWT, or `nil` for any other caller.
+    public private(set) var claims: Claims?
+    /// The user whom the caller's JWT identifies, or `nil` for any other caller.
+    public var subject: String? { claims?.subject }
+    /// The operations of the `call` scope that the token is restricted to; nil if it has all of them.
+    package private(set) var operations: Set<String>?
     /// With what goes with them.
     public let scopes: AccessScopes
-    private let grant: AccessGrant?
+    /// The token's kinds, keys and expiry; nil for the operator token and without authentication.
+    package let grant: AccessGrant?
     /// How often its token allows it to ask in a second.
     public var rate: Int? { grant?.rate }
     /// Whether it has shown a token of somebody who looks after the node.
@@ -43,6 +50,24 @@ public struct Caller: Hashable, Sendable {
         self.grant = grant
     }
 
+    /// A caller with a JWT, for tests of `authorize`.
+    public init(claims: Claims, scopes: AccessScopes = .call) {
+        self.init(name: claims.callerName, scopes: scopes)
+        self.claims = claims
+    }
+
+    package init(_ token: VerifiedJWT) {
+        self.init(token.grant)
+        (claims, operations) = (token.claims, token.operations)
+    }
+
+    /// Whether the token's list of operations, if it has one, includes an operation of the `call` scope.
+    package func mayCall(_ operation: AccessRequest.Operation?) -> Bool {
+        guard let operations else { return true }
+        guard let name = operation?.permission else { return false }
+        return operations.contains(name) || operations.contains(name.prefix { $0 != ":" } + ":*")
+    }
+
     /// Whether the token covers at least some actors of a kind.
     package func covers(kind: String) -> Bool {
         grant.map { $0.kinds.isEmpty || $0.kinds.contains(kind) } ?? true
@@ -50,7 +75,7 @@ public struct Caller: Hashable, Sendable {
 
     /// - Parameter actor: nil: what concerns all actors of a kind, or none.
     public func may(_ scope: AccessScopes, at actor: ActorAddress?, kind: String? = nil) -> Bool {
-        guard scopes.isSuperset(of: scope) else { return false }
+        guard scopes.allow(scope) else { return false }
         guard !scope.isEmpty else { return true }
         guard let grant else { return true }
         if let actor { return grant.covers(actor) }

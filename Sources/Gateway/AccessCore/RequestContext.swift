@@ -10,8 +10,12 @@ import TimeAndChance
 /// }
 /// ```
 public struct RequestContext: Hashable, Sendable {
-    /// The name of the caller's token, or `nil` if the node does not require tokens.
+    /// The name of the caller's token, `jwt:SUBJECT` for a JWT, or `nil` if the node does not require tokens.
     public var name: String?
+    /// The claims of the caller's JWT, or `nil` for any other caller.
+    public var claims: Claims?
+    /// The user whom the caller's JWT identifies, or `nil` for any other caller.
+    public var subject: String? { claims?.subject }
     /// The scopes that the caller had when the node accepted the request.
     public var scopes: AccessScopes
     /// The client's WebSocket session, or `nil` for an HTTP request.
@@ -53,24 +57,30 @@ extension RequestContext {
         static let name: UInt8 = 1
         static let connection: UInt8 = 2
         static let trace: UInt8 = 4
-        static let all = name | connection | trace
+        static let claims: UInt8 = 8
+        static let all = name | connection | trace | claims
     }
 
     /// The form that is sent to other nodes and stored with messages. It omits the deadline, which nodes
     /// exchange as a remaining time because their clocks differ.
     ///
-    ///     fields u8 | scopes u8 | [name string] | [connection u64] | [trace]
+    ///     fields u8 | scopes u8 | [name string] | [connection u64] | [trace] | [subject string, JSON]
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 32)
         var fields: UInt8 = 0
         if name != nil { fields |= Field.name }
         if connection != nil { fields |= Field.connection }
         if trace != nil { fields |= Field.trace }
+        if claims != nil { fields |= Field.claims }
         writer.byte(fields)
         writer.byte(scopes.rawValue)
         if let name { writer.string(name) }
         if let connection { writer.fixed(connection.rawValue) }
         trace?.encode(into: &writer)
+        if let claims {
+            writer.string(claims.subject)
+            writer.blob(claims.json)
+        }
         return writer.bytes
     }
 
@@ -84,6 +94,9 @@ extension RequestContext {
         if fields & Field.name != 0 { context.name = try reader.string() }
         if fields & Field.connection != 0 { context.connection = ConnectionID(rawValue: try reader.fixed()) }
         if fields & Field.trace != 0 { context.trace = try TraceContext(from: &reader) }
+        if fields & Field.claims != 0 {
+            context.claims = Claims(subject: try reader.string(), bytes: try reader.blob())
+        }
         try reader.finish()
         return context
     }

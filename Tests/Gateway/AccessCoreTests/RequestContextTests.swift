@@ -41,6 +41,15 @@ import Testing
         for end in bytes.indices {
             #expect(throws: WireError.self) { try RequestContext.decode(Array(bytes[..<end])) }
         }
-        #expect(throws: WireError.self) { try RequestContext.decode([8, 2]) }
+        #expect(throws: WireError.self) { try RequestContext.decode([32, 2]) }
+    }
+
+    @Test func goldenBytesWithClaims() throws {
+        var context = RequestContext(scopes: .call)
+        context.claims = Claims(subject: "a", json: "{}")
+        let bytes: [UInt8] = [8, 2, 1, 97, 2, 123, 125]
+        #expect(context.encoded() == bytes)
+        #expect(try RequestContext.decode(bytes) == context)
+        #expect(throws: WireError.self) { try RequestContext.decode(bytes.dropLast()) }
     }
 }

@@ -1,0 +1,19 @@
+/// A JSON Web Token whose signature, issuer and audience have been checked.
+package struct VerifiedJWT: Sendable {
+    /// The longest time until a token's expiry. A revocation is stored for this long.
+    package static let lifetimeMax = Duration.seconds(31 * 86_400)
+    package static let bytesMax = 8 << 10
+    package static let subjectBytesMax = 255
+
+    /// The permissions. `createdAt` is the `iat` claim, or zero if the token has none.
+    package var grant: AccessGrant
+    package var claims: Claims
+    /// The operations of the `call` scope that the token is restricted to; nil if it has all of them.
+    package var operations: Set<String>?
+    /// Identifies the signing key, which the issuer may withdraw later.
+    package var key: String
+
+    package init(grant: AccessGrant, claims: Claims, operations: Set<String>?, key: String) {
+        (self.grant, self.claims, self.operations, self.key) = (grant, claims, operations, key)
+    }
+}
