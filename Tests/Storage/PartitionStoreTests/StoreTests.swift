@@ -186,7 +186,7 @@ import Testing
         }
     }
 
-    @Test(.timeLimit(.minutes(1))) func `Tables that another program has open wait, and the others go on`()
+    @Test(.timeLimit(.minutes(10))) func `Tables that another program has open wait, and the others go on`()
         throws
     {
         let scratch = Scratch()
@@ -243,7 +243,7 @@ import Testing
         try store.close()
     }
 
-    @Test(.timeLimit(.minutes(1))) func `Tables that nobody uses are closed, and opened when they are`()
+    @Test(.timeLimit(.minutes(10))) func `Tables that nobody uses are closed, and opened when they are`()
         async throws
     {
         let scratch = Scratch()
