@@ -39,12 +39,15 @@ struct Opening {
         try incoming.recover { () throws(StoreError) in
             try RecoveredJournal.open(directory: lanePath, configuration: configuration)
         }
+        let disk = DiskGauge(configuration)
         let applied = try openTables(tables)
         let recovered = try RecoveredJournal.read(
             directory: lanePath, configuration: configuration, applied: applied)
         if !configuration.isReplicated {
-            try replay(recovered.unapplied, into: tables, template: template)
+            try replay(recovered.unapplied, into: tables, template: template, disk: disk)
         }
+        let reclaimer = SpaceReclaimer(
+            partitionCount: tables.count, unfinished: try prepareReclaiming(tables, disk: disk))
         // Starts the log file from its beginning, so that what an interrupted commit left behind cannot later
         // be taken for lost commits.
         try recovered.database.emptyLog()
@@ -58,8 +61,8 @@ struct Opening {
         let positions = ends.map(\.position)
         let applier = Applier(
             tables: tables, applied: configuration.isReplicated ? applied.map(\.position) : positions,
-            template: template, incoming: incoming, configuration: configuration, stopping: stopping,
-            lock: lock)
+            template: template, incoming: incoming, disk: disk, reclaimer: reclaimer,
+            configuration: configuration, stopping: stopping, lock: lock)
         if configuration.isReplicated { applier.hold(recovered.unapplied) }
         let pins = JournalPins()
         let writer = JournalRows(
@@ -92,14 +95,28 @@ struct Opening {
         return applied
     }
 
+    /// - Returns: the partitions whose files have space to return.
+    private func prepareReclaiming(_ tables: TableSet, disk: DiskGauge) throws(StoreError) -> [Int] {
+        var unfinished: [Int] = []
+        for index in 0..<tables.count {
+            if try tables[index].prepareReclaiming(disk) { unfinished.append(index) }
+            tables.closeIdle()
+        }
+        return unfinished
+    }
+
     private func replay(
-        _ unapplied: [[SealedRecord]], into tables: TableSet, template: [UInt8]
+        _ unapplied: [[SealedRecord]], into tables: TableSet, template: [UInt8], disk: DiskGauge
     ) throws(StoreError) {
+        let recordsMax = min(configuration.applyRecordsMax, disk.isLow() ? Applier.lowDiskRecordsMax : .max)
         for (index, records) in unapplied.enumerated() where !records.isEmpty {
             var start = 0
             while start < records.count {
-                let end = min(records.count, start + configuration.applyRecordsMax)
-                _ = try tables[index].apply(Array(records[start..<end]), template: template)
+                let end = min(records.count, start + recordsMax)
+                let logBytes = try tables[index].apply(Array(records[start..<end]), template: template)
+                if disk.isLow(), logBytes > configuration.stateLogBytesMax {
+                    _ = try tables[index].checkpoint(heldLogBytesMax: 0)
+                }
                 start = end
             }
             tables.closeIdle()

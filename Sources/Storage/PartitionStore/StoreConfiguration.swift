@@ -48,6 +48,11 @@ public struct StoreConfiguration: Sendable {
     public var witnessInterval: Duration = .seconds(1)
     /// Stops the journal's file from growing above this many pages of 4 KiB, as if the disk were full.
     public var journalPagesMax: Int?
+    /// With less free space than this, `isLowOnDisk` is true. The default, nil, is a tenth of the disk and at
+    /// most 1 GiB.
+    public var diskReserveBytes: Int?
+    /// Measures the disk of a directory.
+    package var diskSpace: @Sendable (String) -> DiskSpace? = { DiskSpace(of: $0) }
 
     /// The store has no threads: whoever has it calls the steps of `PartitionStore+Steps.swift`.
     package var isStepped = false

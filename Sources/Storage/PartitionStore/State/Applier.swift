@@ -18,7 +18,12 @@ final class Applier: Sendable {
 
     private static let closedPerTrim = 16
 
+    /// On a low disk, a transaction has at most this many records, which bounds the write-ahead log.
+    static let lowDiskRecordsMax = 64
+
     let tables: TableSet
+    let disk: DiskGauge
+    private let reclaimer: Mutex<SpaceReclaimer>
     private let queue: Mutex<ApplyQueue>
     private let progress: Mutex<Progress>
     private let backlog = Atomic<Int>(0)
@@ -39,8 +44,11 @@ final class Applier: Sendable {
 
     init(
         tables: TableSet, applied: [LogPosition], template: [UInt8], incoming: IncomingTables,
-        configuration: StoreConfiguration, stopping: Stopping, lock: DirectoryLock
+        disk: DiskGauge, reclaimer: SpaceReclaimer, configuration: StoreConfiguration, stopping: Stopping,
+        lock: DirectoryLock
     ) {
+        self.disk = disk
+        self.reclaimer = Mutex(reclaimer)
         self.lock = lock
         self.tables = tables
         self.template = template
@@ -141,7 +149,9 @@ final class Applier: Sendable {
             if isRound { nextRound = now + interval }
             switch step(isRound: isRound, yieldsUntil: isRound ? now + yieldingMax : nil) {
             case .worked: continue
-            case .idle: bell.wait(atMost: nextRound - clock())
+            case .idle:
+                let next = min(nextRound, reclaimer.withLock { $0.due } ?? nextRound)
+                bell.wait(atMost: max(.zero, next - clock()))
             case .ended: return
             }
         }
@@ -160,8 +170,10 @@ final class Applier: Sendable {
             (queue.due(everything: isRound || queue.isClosing), queue.isClosing)
         }
         var apply = due.apply
+        if isRound { disk.measure() }
         do {
             try round(apply: &apply, sync: due.sync, yieldsUntil: yieldsUntil)
+            if !isClosing { try reclaim(isRound: isRound) }
         } catch {
             stopping.fail(error)
             return .ended
@@ -190,9 +202,13 @@ final class Applier: Sendable {
                 apply.removeAll { $0 == index }
                 continue
             }
+            let limit = disk.isLow() ? min(recordsMax, Self.lowDiskRecordsMax) : recordsMax
             while true {
-                let records = queue.withLock { $0.take(index, recordsMax: recordsMax) }
+                let records = queue.withLock { $0.take(index, recordsMax: limit) }
                 guard let last = records.last else { break }
+                if limit < recordsMax, logBytes > logBytesMax {
+                    _ = try tables[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
+                }
                 logBytes = try tables[index].apply(Array(records), template: template)
                 progress.withLock { $0.applied[index] = last.position }
                 backlog.subtract(records.reduce(0) { $0 + $1.bytes.count }, ordering: .relaxed)
@@ -201,12 +217,34 @@ final class Applier: Sendable {
             if logBytes > logBytesMax || sync.contains(index) {
                 let synced = try tables[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
                 progress.withLock { $0.synced[index] = synced }
+                disk.measure()
             }
+            reclaimer.withLock { $0.noteChange(of: index) }
             tables.closeIdle()
             if let yieldsUntil, clock() < yieldsUntil { sched_yield() }
         }
         guard !marks.isEmpty else { return }
         progress.withLock { $0.tell }?(marks)
+    }
+
+    /// Takes one step in the next partition that has disk space to return.
+    private func reclaim(isRound: Bool) throws(StoreError) {
+        try reclaimer.withLock { (reclaimer) throws(StoreError) in
+            if isRound { reclaimer.beginRound(isDiskLow: disk.isLow()) }
+            guard let due = reclaimer.due, due <= clock() else { return }
+            while let index = reclaimer.next() {
+                let start = clock()
+                let result = try tables[index].reclaim(disk, logBytesMax: logBytesMax)
+                tables.closeIdle()
+                switch result {
+                case .finished: continue
+                case .postponed: reclaimer.noteChange(of: index)
+                case .worked:
+                    disk.measure()
+                    return reclaimer.didWork(on: index, from: start, to: clock())
+                }
+            }
+        }
     }
 
     /// The journal has said that the log begins anew: now the tables do.

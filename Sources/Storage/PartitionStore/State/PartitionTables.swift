@@ -1,5 +1,6 @@
 import ApusIdentifiers
 import DurableFiles
+import Foundation
 import Synchronization
 
 /// One partition's tables, made when its first record is applied, behind a lock: readers of the partition
@@ -17,6 +18,9 @@ final class PartitionTables: Sendable {
         var isNameUnsynced = false
         /// What is being read of the file as it is.
         var image: TableImage?
+        /// `reclaim` has started, and continues until the file has no free pages.
+        var isShrinking = false
+        var hasFailedToRebuild = false
     }
 
     let partition: PartitionID
@@ -110,6 +114,95 @@ final class PartitionTables: Sendable {
             contents.isNameUnsynced = false
         }
         return isWhole
+    }
+
+    // MARK: Disk space
+
+    /// The result of one call of `reclaim`.
+    enum Reclamation {
+        case finished
+        case worked
+        /// A snapshot, another program or a full disk prevents the work for now.
+        case postponed
+    }
+
+    /// A file that needs a rebuild is locked for its duration. With more data, it waits for the next start.
+    private static let rebuiltWhileServingBytesMax = 32 << 20
+    /// On a low disk, larger write-ahead logs are truncated.
+    private static let lowDiskLogBytesMax = 128 << 10
+
+    /// Whether `reclaim` has work in this partition. Rebuilds a large file first, so call this at the start.
+    func prepareReclaiming(_ disk: DiskGauge) throws(StoreError) -> Bool {
+        try contents.withLock { (contents) throws(StoreError) in
+            guard let file = try opened(&contents) else { return false }
+            let usage = try file.usage()
+            if !usage.isIncremental, usage.usedBytes > Self.rebuiltWhileServingBytesMax {
+                _ = try rebuild(file, usage, disk, &contents)
+            }
+            return try file.detachedDatabase() != nil || usage.isWorthShrinking
+        }
+    }
+
+    /// Takes one bounded step towards returning the space of deleted data to the file system.
+    func reclaim(_ disk: DiskGauge, logBytesMax: Int) throws(StoreError) -> Reclamation {
+        do throws(StoreError) {
+            return try contents.withLock { (contents) throws(StoreError) -> Reclamation in
+                guard let file = try opened(&contents) else { return .finished }
+                // Without checkpoints, each step would only make the write-ahead log longer.
+                guard contents.image?.isHeld != true else { return .postponed }
+                return try reclaim(file, disk, logBytesMax, &contents)
+            }
+        } catch {
+            switch error {
+            case .full, .locked: return .postponed
+            default: throw error
+            }
+        }
+    }
+
+    private func reclaim(
+        _ file: StateFile, _ disk: DiskGauge, _ logBytesMax: Int, _ contents: inout Contents
+    ) throws(StoreError) -> Reclamation {
+        if let database = try file.detachedDatabase() {
+            try file.deleteDetachedPages(of: database)
+            if file.logBytes > logBytesMax { try file.checkpoint() }
+            return .worked
+        }
+        let usage = try file.usage()
+        if !usage.isIncremental {
+            if usage.usedBytes <= Self.rebuiltWhileServingBytesMax, try rebuild(file, usage, disk, &contents)
+            {
+                return .worked
+            }
+        } else if usage.isWorthShrinking || usage.freePages > 0 && (contents.isShrinking || disk.isLow()) {
+            contents.isShrinking = true
+            try file.shrink()
+            try file.checkpoint()
+            return .worked
+        }
+        let hasShrunk = exchange(&contents.isShrinking, with: false)
+        guard hasShrunk || disk.isLow() && logFileBytes > Self.lowDiskLogBytesMax else { return .finished }
+        return try file.checkpoint(emptying: true) ? .worked : .postponed
+    }
+
+    /// Rebuilds a mostly empty file of an earlier release, if the disk has room for that.
+    private func rebuild(
+        _ file: StateFile, _ usage: StateFile.Usage, _ disk: DiskGauge, _ contents: inout Contents
+    ) throws(StoreError) -> Bool {
+        guard usage.isMostlyFree, !contents.hasFailedToRebuild else { return false }
+        disk.measure()
+        guard 3 * usage.usedBytes < disk.freeBytes else { return false }
+        do { try file.rebuild(inMemory: usage.usedBytes <= Self.rebuiltWhileServingBytesMax) } catch {
+            // The file is unchanged and still reuses its free pages.
+            contents.hasFailedToRebuild = true
+        }
+        try file.checkpoint(emptying: true)
+        return true
+    }
+
+    private var logFileBytes: Int {
+        var status = stat()
+        return stat(path + "-wal", &status) == 0 ? Int(status.st_size) : 0
     }
 
     // MARK: Snapshots

@@ -13,6 +13,8 @@ extension StateFile {
             actor INTEGER PRIMARY KEY, number INTEGER NOT NULL UNIQUE, pageCount INTEGER NOT NULL);
         CREATE TABLE page(id INTEGER PRIMARY KEY, body BLOB NOT NULL);
         """
+    /// Larger databases are deleted in the background.
+    private static let pagesDeletedAtOnceMax: UInt64 = 64
 
     /// Makes items of what was changed in an actor's database.
     /// - Throws: `.damaged` if a change does not fit the pages that are here.
@@ -79,7 +81,7 @@ extension StateFile {
     }
 
     /// Whether there are tables for databases.
-    private func hasDatabases() throws(SQLiteError) -> Bool {
+    func hasDatabases() throws(SQLiteError) -> Bool {
         if knowsDatabases { return true }
         let row = try connection.statement("SELECT 1 FROM sqlite_schema WHERE name = 'database'")
         defer { row.reset() }
@@ -122,6 +124,9 @@ extension StateFile {
     func deletePages(from: [UInt8], through: [UInt8], of actor: Int64) throws(SQLiteError) {
         guard let database = try database(of: actor) else { return }
         let gone = PageItems.pages(from: from, through: through)
+        if gone == 0...UInt32.max, database.pageCount > Self.pagesDeletedAtOnceMax {
+            return try detachDatabase(of: actor)
+        }
         let delete = try connection.statement("DELETE FROM page WHERE id BETWEEN ?1 AND ?2")
         try delete.bind(database.first | Int64(gone.lowerBound), at: 1)
         try delete.bind(database.first | Int64(gone.upperBound), at: 2)
@@ -130,5 +135,14 @@ extension StateFile {
         let end = try connection.statement("DELETE FROM database WHERE actor = ?1")
         try end.bind(actor, at: 1)
         try end.run()
+    }
+
+    /// Deletes a database in constant time and space, and leaves its pages to `deleteDetachedPages`.
+    ///
+    /// No actor has a negative identifier. The row stays so that no release reuses the database's number.
+    private func detachDatabase(of actor: Int64) throws(SQLiteError) {
+        let detach = try connection.statement("UPDATE database SET actor = -number WHERE actor = ?1")
+        try detach.bind(actor, at: 1)
+        try detach.run()
     }
 }

@@ -20,6 +20,7 @@ final class StateFile {
 
     /// The version of a new file.
     static let firstVersion = 1
+    static let cacheKibibytes = 48
     private static let schema = """
         CREATE TABLE meta(
             id INTEGER PRIMARY KEY CHECK(id = 1), appliedPosition INTEGER NOT NULL,
@@ -43,6 +44,8 @@ final class StateFile {
             // The copies are synced, not the template.
             try connection.pragma("synchronous=OFF")
             try connection.pragma("page_size=4096")
+            // Allows the file to shrink. SQLite accepts this only before the first table exists.
+            try connection.pragma("auto_vacuum=INCREMENTAL")
             try connection.execute(schema)
             try connection.pragma("user_version=\(firstVersion)")
             try connection.pragma("journal_mode=WAL")
@@ -116,7 +119,9 @@ final class StateFile {
         try connection.setLookaside(slotBytes: 256, slots: 64)
         try connection.pragma("locking_mode=EXCLUSIVE")
         try connection.pragma("synchronous=NORMAL")
-        try connection.pragma("cache_size=-48")
+        try connection.pragma("cache_size=-\(cacheKibibytes)")
+        // Debian's default overwrites freed pages through the log, so a deletion needs as much as it frees.
+        try connection.pragma("secure_delete=FAST")
         // A log that has grown while a snapshot was read shrinks again.
         try connection.pragma("journal_size_limit=4194304")
         try connection.keepLogOnClose()
@@ -129,9 +134,10 @@ final class StateFile {
 
     /// Brings everything applied so far onto the disk.
     /// - Returns: whether all of it is in the file itself.
+    /// - Parameter emptying: also truncates the write-ahead log.
     @discardableResult
-    func checkpoint() throws(StoreError) -> Bool {
-        try attempt { () throws(SQLiteError) in try connection.checkpoint() }
+    func checkpoint(emptying: Bool = false) throws(StoreError) -> Bool {
+        try attempt { () throws(SQLiteError) in try connection.checkpoint(emptying: emptying) }
     }
 
     /// Proves the structure of the file, which takes about a millisecond for each MiB.

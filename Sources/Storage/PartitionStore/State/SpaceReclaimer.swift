@@ -1,0 +1,50 @@
+import DequeModule
+
+/// Decides which partition's file the apply thread shrinks next, and when.
+struct SpaceReclaimer {
+    /// Partitions that may have space to return, in the order of their next steps.
+    private var candidates = Deque<Int>()
+    private var isCandidate: [Bool]
+    /// Partitions that have changed, or had to wait, since the last round.
+    private var changed: Set<Int> = []
+    private var wasDiskLow = false
+    /// The earliest time of the next step.
+    private var pausedUntil = Duration.zero
+
+    /// - Parameter unfinished: the partitions in which the previous process has left space to return.
+    init(partitionCount: Int, unfinished: [Int]) {
+        isCandidate = Array(repeating: false, count: partitionCount)
+        changed = Set(unfinished)
+    }
+
+    /// When the next step is due; nil if there is no work before the next round.
+    var due: Duration? { candidates.isEmpty ? nil : pausedUntil }
+
+    mutating func noteChange(of index: Int) { changed.insert(index) }
+
+    /// Queues the changed partitions, or all partitions when the disk has just become low.
+    mutating func beginRound(isDiskLow: Bool) {
+        let indices = isDiskLow && !wasDiskLow ? Array(isCandidate.indices) : changed.sorted()
+        for index in indices { enqueue(index) }
+        (changed, wasDiskLow) = ([], isDiskLow)
+    }
+
+    mutating func next() -> Int? {
+        guard let index = candidates.popFirst() else { return nil }
+        isCandidate[index] = false
+        return index
+    }
+
+    /// Records a step that has written to the disk. The pause is as long as the step, so reclaiming takes at
+    /// most half of the thread's time.
+    mutating func didWork(on index: Int, from start: Duration, to end: Duration) {
+        pausedUntil = end + (end - start)
+        enqueue(index)
+    }
+
+    private mutating func enqueue(_ index: Int) {
+        guard !isCandidate[index] else { return }
+        isCandidate[index] = true
+        candidates.append(index)
+    }
+}
