@@ -50,6 +50,7 @@ enum ActorDescription {
             json.member("state") { $0.value(state.isEmpty ? Array("null".utf8) : state) }
             if let input { json.member("input") { $0.value(input) } }
             if let run { json.member("run") { write(run, parking, next: next, &$0) } }
+            if let links = run?.links { write(links, &json) }
             json.member("queues") { json in
                 json.object { json in
                     for (queue, count) in queues { json.member(queue) { $0.raw(String(count)) } }
@@ -83,6 +84,14 @@ enum ActorDescription {
             if let previous = run.life.previous { json.member("previous") { write(previous, &$0) } }
             if !run.steering.isEmpty { json.member("steering") { write(run.steering, &$0) } }
             if !run.strikes.isEmpty { json.member("strikes") { write(run.strikes, &$0) } }
+        }
+    }
+
+    private static func write(_ links: RunLinks, _ json: inout JSONText) {
+        if let parent = links.parent { json.member("parent") { $0.string(parent) } }
+        guard !links.callers.isEmpty else { return }
+        json.member("callers") { json in
+            json.array { json in for caller in links.callers { json.element { $0.string(caller) } } }
         }
     }
 

@@ -85,6 +85,11 @@ public struct MailboxCore: Sendable {
     /// The messages of a queue that can be taken at once, in the order in which they are taken.
     public func ready(in name: String) -> some Collection<QueuedMessage> { queues[name]?.ready ?? [] }
 
+    /// The ready and the delayed messages of a queue, in the order of their numbers.
+    public func messages(in name: String) -> [QueuedMessage] {
+        queues[name].map { ($0.hidden + $0.ready).sorted { $0.number < $1.number } } ?? []
+    }
+
     /// Makes the delayed messages of a queue ready whose time has come.
     public mutating func reveal(in name: String, at time: UInt64) { queues[name]?.show(at: time) }
 

@@ -37,6 +37,7 @@ extension ByteWriter {
             self.operation(.action(ActorRequest.Operation.readStreamAction, input: input))
         case .awaitRun: self.operation(.action(ActorRequest.Operation.awaitRunAction, input: .null))
         case .firings: self.operation(.action(ActorRequest.Operation.firingsAction, input: .null))
+        case .contents(let query): self.operation(.action(query.action, input: query.document))
         case .savedRun: self.operation(.action(ActorRequest.Operation.savedRunAction, input: .null))
         case .action(let name, let input):
             byte(5)

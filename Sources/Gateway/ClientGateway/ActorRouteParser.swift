@@ -53,8 +53,14 @@ struct ActorRouteParser {
         case (_, 0):
             try allow("GET", "HEAD", "PUT", "DELETE")
             return .actor(address, isRead ? .describe : method == "PUT" ? .getOrCreate : .destroy)
+        case ("queues", 1), ("streams", 1):
+            try allow("GET", "HEAD")
+            return .actor(address, .contents(word == "queues" ? .queues : .streams))
+        case ("queues", 2) where isRead: return .actor(address, .contents(try messages(in: Self.name(route))))
         case ("actions", 2), ("queues", 2):
-            try allow("POST")
+            guard method == "POST" else {
+                throw HTTPRoute.notAllowed(method, word == "queues" ? ["GET", "HEAD", "POST"] : ["POST"])
+            }
             let name = try Self.name(route)
             return .actor(address, word == "actions" ? .action(name) : .queue(name))
         case ("events", 2):
@@ -94,6 +100,19 @@ struct ActorRouteParser {
         default: break
         }
         throw HTTPRoute.nothing
+    }
+
+    private func messages(in queue: String) throws(HTTPRoute.Refusal) -> ContentsQuery {
+        guard let after = UInt64(parameter("after") ?? "0") else {
+            throw .init(error: .validation("after must be the ID of a message", field: "after"))
+        }
+        guard let limit = Int(parameter("limit") ?? String(ContentsQuery.defaultLimit)),
+            1...ContentsQuery.limitMax ~= limit
+        else {
+            throw .init(
+                error: .validation("limit must be between 1 and \(ContentsQuery.limitMax)", field: "limit"))
+        }
+        return .messages(queue: queue, after: after, limit: limit)
     }
 
     private func allow(_ methods: String...) throws(HTTPRoute.Refusal) {

@@ -214,6 +214,7 @@ final class HTTPExchange {
         case .history: operation = .history
         case .previousHistory: operation = .previousHistory
         case .firings: operation = .firings
+        case .contents(let query): operation = .contents(query)
         case .savedRun: operation = .savedRun
         case .awaitRun: operation = .awaitRun
         case .readStream(let name, let from, let waits):

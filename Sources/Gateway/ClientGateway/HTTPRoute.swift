@@ -7,6 +7,7 @@ package enum HTTPRoute: Hashable {
         case getOrCreate, describe, destroy, history, previousHistory, savedRun, firings, awaitRun
         case action(String)
         case queue(String)
+        case contents(ContentsQuery)
         case readStream(String, from: String?, waits: Bool)
         /// A request for `onRequest`, with its path and query below the actor's prefix.
         case request(target: String)
@@ -253,6 +254,9 @@ package enum HTTPRoute: Hashable {
         guard Steering.names.contains(command) else {
             let known = Steering.names.joined(separator: ", ")
             throw Refusal(error: .validation("unknown command; expected one of: \(known)", field: "command"))
+        }
+        guard command != "cancel-message" else {
+            throw Refusal(error: .badRequest("cancel-message applies to one actor; use the actor's path"))
         }
         // A misspelt filter must not let the command reach more actors.
         let known = ["command", "kind", "status", "older", "after", "limit", "access_token"]

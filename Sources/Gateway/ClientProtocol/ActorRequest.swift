@@ -35,6 +35,8 @@ public struct ActorRequest: Sendable {
         case savedRun
         /// The last times that the actor's schedules came true. Never wakes the actor.
         case firings
+        /// Lists the actor's queues, messages or streams. Never wakes or creates the actor.
+        case contents(ContentsQuery)
         /// Waits until the run has ended, and answers with what it has returned. Never wakes the actor.
         case awaitRun
         /// Performs an action or a query; creates the actor if it is absent.

@@ -58,7 +58,7 @@ extension ActorRequest.Operation {
             .init("action", .call, .creates, .needsIdentity, needsCode: true, reply: .singleOrStreamed)
         case .http: .init("request", .call, .creates, .needsIdentity, needsCode: true, reply: .streamed)
         case .send, .request: .init("send", .call, .creates, .needsIdentity, needsCode: true)
-        case .describe, .history, .previousHistory, .savedRun, .firings:
+        case .describe, .history, .previousHistory, .savedRun, .firings, .contents:
             .init("read", .read, .never, .readOnly)
         case .readStream: .init("read stream", .call, .never, .readOnly, reply: .streamed)
         case .awaitRun: .init("await", .call, .watches, .readOnly)

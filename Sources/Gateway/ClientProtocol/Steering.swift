@@ -28,6 +28,15 @@ public struct Steering: Hashable, Sendable {
         case restart(input: Payload? = nil)
         /// Ends one of the actor's schedules.
         case unschedule(name: String)
+        /// Starts the next attempt of every step that waits for a retry, without the remaining delay.
+        case retryNow
+        /// Deletes a message that the run has not taken.
+        case cancelMessage(UInt64, queue: String)
+        /// Moves messages from a dead-letter queue back to their original queue.
+        /// - Parameters:
+        ///   - message: nil for as many of the oldest messages as one command can move.
+        ///   - to: the original queue; needed only if several queues share the dead-letter queue.
+        case redeliver(queue: String, message: UInt64? = nil, to: String? = nil)
         /// Reads a piece of a parked actor's image; a step of `apus actors restore`.
         case readImage(piece: UInt64)
         /// Puts a piece of an image into the place of what a parked or absent actor has.
@@ -52,7 +61,8 @@ extension Steering {
     public var isIdempotent: Bool {
         switch command {
         case .rewind(_, let isPreview): isPreview
-        case .restart, .restore: false
+        case .restart, .restore, .retryNow: false
+        case .redeliver(_, let message, _): message != nil
         default: true
         }
     }
@@ -67,14 +77,16 @@ extension Steering {
         case .cancel: ActorFilter.going + ["paused", "stalled"]
         case .rewind: ActorFilter.going + ["failed", "stalled", "paused"]
         case .restart: ActorFilter.going + ["failed", "stalled", "paused", "cancelled"]
-        case .park, .unschedule, .readImage, .restore: []
+        case .retryNow: ["retrying"]
+        case .redeliver: ActorFilter.going + ["paused"]
+        case .park, .unschedule, .cancelMessage, .readImage, .restore: []
         }
     }
 
     /// The names of the commands that have a path of their own.
     public static let names = [
-        "cancel", "park", "pause", "recover", "release", "restart", "resume", "rewind",
-        "unschedule",
+        "cancel", "cancel-message", "park", "pause", "recover", "redeliver", "release", "restart", "resume",
+        "retry", "rewind", "unschedule",
     ]
 
     /// The command's name in paths and documents.
@@ -89,6 +101,9 @@ extension Steering {
         case .rewind: "rewind"
         case .restart: "restart"
         case .unschedule: "unschedule"
+        case .retryNow: "retry"
+        case .cancelMessage: "cancel-message"
+        case .redeliver: "redeliver"
         case .readImage: "read-image"
         case .restore: "restore"
         }
@@ -98,24 +113,25 @@ extension Steering {
     public var reason: String {
         switch command {
         case .park(let reason), .pause(let reason): reason
-        case .recover, .release, .resume, .cancel, .rewind, .restart, .unschedule, .readImage, .restore: ""
+        default: ""
         }
     }
 
     /// The command of that name, with what its document says; nil if there is no such command.
     /// - Parameter document: an object that may say `by`, `reason`, `rollback`, `step`, `preview`,
-    ///   `schedule` and `input`, or `null`.
+    ///   `schedule`, `queue`, `message`, `to` and `input`, or `null`.
     public init?(name: String, document: Payload) throws(ActorError) {
         let bytes = document.bytes
         var texts: [String: String] = [:]
         var flags: [String: Bool] = [:]
         var input: Payload?
+        var message: UInt64?
         if document != .null {
             let members: [String: JSONSlice]
             do throws(JSONError) { members = try JSONSlice.members(of: bytes.span) } catch {
                 throw .validation("the request body is \(error)", field: "body")
             }
-            for field in ["by", "reason", "step", "schedule", "piece", "source"] {
+            for field in ["by", "reason", "step", "schedule", "queue", "to", "piece", "source"] {
                 guard let slice = members[field], !slice.isNull(in: bytes.span) else { continue }
                 guard let text = slice.string(in: bytes.span) else {
                     throw .validation("\(field) must be a string", field: field)
@@ -128,6 +144,10 @@ extension Steering {
                     throw .validation("\(field) must be true or false", field: field)
                 }
                 flags[field] = value
+            }
+            if let slice = members["message"], !slice.isNull(in: bytes.span) {
+                message = slice.integer(in: bytes.span)
+                guard message != nil else { throw Self.missingMessage }
             }
             input = members["input"]?.payload(in: bytes.span)
         }
@@ -152,10 +172,27 @@ extension Steering {
                     "\"schedule\" must be the name of one of the actor's schedules", field: "schedule")
             }
             command = .unschedule(name: schedule)
+        case "retry": command = .retryNow
+        case "cancel-message":
+            guard let message else { throw Self.missingMessage }
+            command = .cancelMessage(message, queue: try Self.queue(in: texts))
+        case "redeliver":
+            command = .redeliver(queue: try Self.queue(in: texts), message: message, to: texts["to"])
         case "read-image": command = .readImage(piece: texts["piece"].flatMap { UInt64($0) } ?? 0)
         case "restore": command = .restore(piece: texts["piece"] ?? "", source: texts["source"] ?? "")
         default: return nil
         }
+    }
+
+    private static var missingMessage: ActorError {
+        .validation("\"message\" must be the numeric ID of a queued message", field: "message")
+    }
+
+    private static func queue(in texts: [String: String]) throws(ActorError) -> String {
+        guard let queue = texts["queue"], !queue.isEmpty else {
+            throw .validation("\"queue\" must be the name of one of the actor's queues", field: "queue")
+        }
+        return queue
     }
 
     /// What `init(name:document:)` reads.
@@ -170,6 +207,13 @@ extension Steering {
                 json.member("step") { $0.string(step) }
                 if isPreview { json.member("preview") { $0.raw("true") } }
             case .unschedule(let name): json.member("schedule") { $0.string(name) }
+            case .cancelMessage(let message, let queue):
+                json.member("queue") { $0.string(queue) }
+                json.member("message") { $0.raw(String(message)) }
+            case .redeliver(let queue, let message, let target):
+                json.member("queue") { $0.string(queue) }
+                if let message { json.member("message") { $0.raw(String(message)) } }
+                if let target { json.member("to") { $0.string(target) } }
             case .readImage(let piece): json.member("piece") { $0.string("\(piece)") }
             case .restore(let piece, let source):
                 json.member("piece") { $0.string(piece) }
@@ -232,6 +276,8 @@ extension ActorRequest.Operation {
             self = .getOrCreate(input: input == .null ? nil : input)
         } else if let steering = Steering(action: action, input: input) {
             self = .steer(steering)
+        } else if let query = ContentsQuery(action: action, input: input) {
+            self = .contents(query)
         } else if let request = DatabaseRequest(action: action, input: input) {
             self = .database(request)
         } else {

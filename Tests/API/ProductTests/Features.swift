@@ -2,7 +2,7 @@
 enum Features {
     static let all: [any Feature.Type] = [
         Upgrades.self, Actions.self, StreamedReplies.self, Migrations.self, Databases.self, Schedules.self,
-        Queues.self, Agents.self,
+        Queues.self, DeadLetters.self, Agents.self,
         IdempotencyKeys.self, Orders.self, Approvals.self,
         ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Time.self, Hibernation.self,
         Crashes.self, Deployments.self, Streams.self, ActionLimits.self, RunLimits.self,

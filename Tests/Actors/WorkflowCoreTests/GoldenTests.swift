@@ -229,8 +229,8 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.head + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 9, newest: 8)) {
-            try RunRecord.decode([9])
+        #expect(throws: WireError.version(what: "run record", found: 10, newest: 9)) {
+            try RunRecord.decode([10])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {
             try RunRecord.decode([1, 13, 0, 0, 0, 0, 0])

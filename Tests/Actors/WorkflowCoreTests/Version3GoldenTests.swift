@@ -31,6 +31,16 @@ struct Version3GoldenTests {
         #expect(throws: WireError.self) { try ChildCall.decode([2] + bytes.dropFirst()) }
     }
 
+    @Test func runRecordWithLinks() throws {
+        var run = RunRecord(status: .running, since: 9, startedAt: 8)
+        run.inputDigest = InputDigest(rawValue: 5)
+        run.links = RunLinks(parent: "a", callers: ["b"])
+        let head: [UInt8] = [9, 2, 9, 0, 0, 0, 8, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0]
+        let bytes = head + Self.digest + [0, 0, 0, 0, 1, 1, 0x61, 1, 1, 0x62]
+        #expect(run.encoded() == bytes)
+        #expect(try RunRecord.decode(bytes) == run)
+    }
+
     @Test func runRecord() throws {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
         run.inputDigest = InputDigest(rawValue: 5)

@@ -88,6 +88,7 @@ extension FuzzTarget {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
         (run.parent, run.startingChildren, run.inputDigest) = (parent, ["child/a"], InputDigest(rawValue: 5))
         run.pendingCommand = PendingCommand(.restart(input: [0x31]), after: [3, 4])
+        run.links = RunLinks(parent: "order/a", callers: ["cart/b", "cart/c"])
         run.openOperations = [
             ActiveOperation(.step, at: HistoryPath([.name("a")]), .running, count: 2, startedAt: 9)
         ]

@@ -63,6 +63,7 @@ struct FuzzTests {
         "WorkflowCore/FailureRecord": "HistoryEntry",
         "WorkflowCore/HistoryPath": "HistoryEntry",
         "WorkflowCore/Run/RunRecord": "RunRecord",
+        "WorkflowCore/Run/RunLinks": "RunRecord",
         "WorkflowCore/Run/RunLife": "RunRecord",
         "WorkflowCore/Run/ActiveOperation": "RunRecord",
         "WorkflowCore/Run/PendingCommand": "RunRecord",

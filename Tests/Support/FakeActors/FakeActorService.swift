@@ -166,7 +166,7 @@ public final class FakeActorService: ActorService {
         case .awaitRun: return nil
         case .readStream: return .failure(ActorError(.streamNotFound, "the actor has no streams"))
         case .http: return .failure(ActorError(.routeNotFound, "the kind does not implement onRequest"))
-        case .history, .previousHistory, .savedRun, .firings:
+        case .history, .previousHistory, .savedRun, .firings, .contents:
             guard state.counters[address] != nil else { return .failure(.notFound(address)) }
             return .success(.document(Payload("{\"entries\":[]}")))
         case .destroy:

@@ -45,7 +45,8 @@ extension ActorRequest {
                 (["http", request.method, request.target, String(XXH64.hash(request.body))], nil)
             case .steer(let steering): (["manage", steering.name], steering.document)
             case .database(let request): (["database", request.command.rawValue], request.document)
-            case .describe, .history, .previousHistory, .savedRun, .firings, .awaitRun, .readStream:
+            case .describe, .history, .previousHistory, .savedRun, .firings, .contents, .awaitRun,
+                .readStream:
                 (["read"], nil)
             }
         return RequestFingerprint(names: names, json: (body ?? .null).bytes, caller: caller)

@@ -17,6 +17,7 @@ extension LiveActor {
         if let refusal = lifecycle.rejection, request.request.operation.traits.needsCode {
             return refuseParked(request, refusal)
         }
+        if let sender = request.sender { run.note(caller: sender) }
         switch request.request.operation {
         case .action(let name, let input) where kind.streamActions.contains(name):
             parts.streaming.start(name, input, request, self)
@@ -98,7 +99,9 @@ extension LiveActor {
                 try parts.actions.call(action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
             }
             let operations = [log.inbox.note(place), log.outbox.answer(message, at: place, .success(reply))]
-            if turn.isQuery { log.record(operations) } else { record(turn, also: operations) {} }
+            guard !turn.isQuery else { return log.record(operations) }
+            run.note(caller: message.sender)
+            record(turn, also: operations) {}
         } catch {
             let error = turns.publicError(error, of: "action \(action)")
             if error.awaitedVersion != nil { throw error }

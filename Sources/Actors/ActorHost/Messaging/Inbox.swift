@@ -158,6 +158,7 @@ final class Inbox {
         guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
         switch message.content {
         case .send(let queue, let body, let delivery):
+            actor.run.note(caller: message.sender)
             return try actor.parts.queues.receive(body, to: queue, delivery, position: { note(place) }, actor)
                 ? .performed : hold(message, place)
         case .call(let action, let input):

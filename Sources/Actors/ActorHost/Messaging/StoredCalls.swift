@@ -85,7 +85,7 @@ final class StoredCalls {
             let result = isSteered ? result.map { _ in Self.childStarted } : result
             place.log.shard.executor.perform { place.log.calls.end(message, place, result) }
         }
-        work.parent = child?.parent
+        (work.parent, work.sender) = (child?.parent, message.sender)
         shard.handle(work)
     }
 

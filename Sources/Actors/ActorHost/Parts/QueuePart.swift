@@ -316,6 +316,19 @@ final class QueuePart: ActorPart {
         return .put(queued)
     }
 
+    /// Replaces a message with a new one at the end of another queue.
+    /// - Returns: the operation that stores the new message; nil if that queue is full.
+    func requeue(
+        _ message: QueuedMessage, in queue: String, _ rules: QueueRules, _ host: any TurnHost
+    ) -> TurnOperation? {
+        let outgoing = OutgoingMessage(
+            queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
+            sender: message.sender)
+        guard let queued = enqueue(outgoing, host) else { return nil }
+        mailbox.remove(message.number)
+        return .put(queued)
+    }
+
     /// Fails messages that will not be delivered again, and moves them to their dead-letter queues.
     /// - Returns: the operations to record, and a closure that answers the senders after the commit.
     func fail(

@@ -23,7 +23,7 @@ struct Activation: ActorProcedure {
     func create(by request: ActorRequest?, replacing tombstone: Tombstone?) throws {
         let caller: ShardRequest? = if case .request(let request) = shard.caller { request } else { nil }
         let (time, input) = (actor.now, run.input)
-        run.create(parent: caller?.parent)
+        run.create(parent: caller?.parent, by: caller?.sender)
         let instance = actor.enter(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)

@@ -58,6 +58,12 @@ struct ManagementCommand {
         case .rewind(let step, let isPreview): return try commands.rewind(to: step, isPreview: isPreview)
         case .restart(let input): return try commands.restart(input: input?.bytes)
         case .recover: return try recover(commands)
+        case .retryNow: return try commands.retryNow()
+        case .cancelMessage(let number, let queue):
+            return MessageCommands(actor: actor, confirm: confirm).cancel(number, in: queue)
+        case .redeliver(let queue, let number, let target):
+            return try MessageCommands(actor: actor, confirm: confirm).redeliver(
+                number, from: queue, to: target)
         case .cancel(let undoing):
             if let parent = request.parent, parent.actor != actor.run.record.parent?.actor {
                 return "the run was not started by \(steering.by)"

@@ -1,4 +1,5 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import MailboxCore
@@ -38,8 +39,10 @@ struct ActorRun {
     // MARK: Lifecycle
 
     /// Prepares the run of a new actor.
-    func create(parent: ParentLink?) {
+    /// - Parameter sender: the actor whose call creates this one.
+    func create(parent: ParentLink?, by sender: ActorAddress? = nil) {
         if let parent { run.state.core.link(to: parent, isNew: true) }
+        if let sender, parent != nil { run.state.core.note(parent: sender.description) }
         run.execution.digestInput()
     }
 
@@ -82,6 +85,11 @@ struct ActorRun {
     func markChanged(_ isChanged: Bool = true) { run.state.core.isChanged = isChanged }
     func replaceRecord(by record: RunRecord) { run.state.core.replaceRecord(by: record) }
     func note(_ steering: SteeringRecord) { run.state.core.note(steering) }
+    /// Notes an actor that has called this actor or sent it a message. The next record stores that.
+    func note(caller: ActorAddress) {
+        guard caller != run.host.address, run.host.formatVersion >= .v3 else { return }
+        run.state.core.note(caller: caller.description)
+    }
     func park(_ parking: Parking) { run.state.core.park(parking) }
     func unpark() { run.state.core.unpark() }
     /// - Returns: whether the actor has reached the limit of strikes.

@@ -99,6 +99,26 @@ struct RunCommands {
         return nil
     }
 
+    func retryNow() throws -> String? {
+        let status = run.state.core.record.status
+        guard !status.hasEnded, !status.standsStill else { return "the run is \(status.name), not retrying" }
+        try run.execution.loadHistory()
+        guard run.state.core.hasDelayedRetries(at: run.now) else { return "no step is waiting for a retry" }
+        try request.claimActor(false)
+        let entries = run.state.core.skipRetryDelays(at: run.now)
+        let steps = entries.prefix(5).map { "\"\($0.path)\"" }.joined(separator: ", ")
+        let detail = "the run will retry \(steps)\(entries.count > 5 ? ", …" : "") now"
+        let operations = entries.map(TurnOperation.init)
+        guard request.hasCode else {
+            replay(detail, with: operations)
+            return nil
+        }
+        // A replay would interrupt the attempts of other branches.
+        run.host.record(RunChange(operations: operations) + request.confirm(detail))
+        run.host.arm()
+        return nil
+    }
+
     // MARK: Recovering
 
     /// Reopens a run that has failed or stalled. The caller records the operations.

@@ -54,6 +54,10 @@ extension Shard {
         case .history: try describe(request, log) { try $0.history(in: self) }
         case .previousHistory: try describe(request, log) { try $0.history(in: self, isPrevious: true) }
         case .firings: try describe(request, log) { try $0.firings(in: self) }
+        case .contents(let query):
+            try describe(request, log) {
+                try ActorContents(actor: $0, address: address, shard: self).answer(query)
+            }
         case .savedRun: try describe(request, log) { Payload(try $0.savedRun(in: self).line()) }
         case .awaitRun: try awaitRun(request, log)
         case .readStream(let input):

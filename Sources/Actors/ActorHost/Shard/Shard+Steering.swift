@@ -41,10 +41,12 @@ extension Shard {
         ManagementCommand(steering, request, for: actor).perform()
     }
 
-    /// Whether a command must wake the actor: to find the steps that a crash interrupted, or for `onCancel`.
+    /// Whether a command must wake the actor: to find the steps that a crash interrupted, for `onCancel`, or
+    /// to offer redelivered messages to the run.
     private func needsCode(
         _ command: Steering.Command, _ stored: StoredActor, _ kind: any ActorKindDefinition
     ) throws -> Bool {
+        if case .redeliver = command { return try stored.runRecord()?.parking == nil }
         guard command.abandonsSteps, let run = try stored.runRecord(), run.parking == nil,
             !run.status.hasEnded
         else { return false }

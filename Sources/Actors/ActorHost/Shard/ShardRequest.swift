@@ -23,6 +23,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var scheduledAt: Timestamp?
     /// The parent run that starts or cancels the actor's run with this request.
     var parent: ParentLink?
+    /// The actor whose stored call this request performs.
+    var sender: ActorAddress?
 
     init(
         token: RequestToken, request: ActorRequest, partition: PartitionID, deadline: UInt64?,

@@ -26,7 +26,7 @@ public enum RunStatus: UInt8, Sendable, CaseIterable {
 /// What is stored of a run as a whole, beside its history.
 public struct RunRecord: Hashable, Sendable {
     /// The newest version. A record is written in the oldest version that can hold it.
-    public static let version: UInt8 = 8
+    public static let version: UInt8 = 9
     public static let outputBytesMax = 256 << 10
 
     public var status: RunStatus
@@ -57,6 +57,7 @@ public struct RunRecord: Hashable, Sendable {
     private static let childrenMax = 10_000
     /// The operation of another run that started this one.
     public var parent: ParentLink?
+    public var links = RunLinks()
     public var inputDigest = InputDigest.empty
     public var pendingCommand: PendingCommand?
     /// The structure of unfinished joins and races when the run was last described.
@@ -93,6 +94,7 @@ public struct RunRecord: Hashable, Sendable {
             version = 7
         }
         if !openOperations.isEmpty { version = 8 }
+        if !links.isEmpty { version = 9 }
         var writer = ByteWriter(capacity: 48)
         writer.byte(version)
         writer.byte(status.rawValue)
@@ -125,6 +127,7 @@ public struct RunRecord: Hashable, Sendable {
         guard version > 7 else { return writer.bytes }
         writer.varint(openOperations.count)
         for operation in openOperations { operation.write(to: &writer) }
+        if version > 8 { links.write(to: &writer) }
         return writer.bytes
     }
 
@@ -173,6 +176,7 @@ public struct RunRecord: Hashable, Sendable {
         (record.life, record.output, record.children) = (life, output, children)
         if version > 6 { try record.readVersion7(&reader) }
         if version > 7 { record.openOperations = try ActiveOperation.readAll(&reader) }
+        if version > 8 { record.links = try RunLinks(from: &reader) }
         try reader.finish()
         return record
     }

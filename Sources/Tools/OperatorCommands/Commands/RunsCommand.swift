@@ -8,7 +8,7 @@ struct RunsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "runs", abstract: "Inspect, watch and manage runs.",
         subcommands: [
-            Show.self, Watch.self, Await.self, Recover.self, Pause.self, Resume.self, Cancel.self,
+            Show.self, Watch.self, Await.self, Recover.self, Retry.self, Pause.self, Resume.self, Cancel.self,
             Rewind.self, Restart.self, Stuck.self, Save.self, Verify.self,
         ])
 
@@ -46,6 +46,17 @@ extension RunsCommand {
         func run() async throws {
             try await target.steer(.recover, common)
         }
+    }
+
+    struct Retry: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Start the next attempt of retrying steps now.",
+            discussion: "The attempt counts against the step's retries, as it would after the delay.")
+
+        @OptionGroup var common: CommonOptions
+        @OptionGroup var target: SteeringArguments
+
+        func run() async throws { try await target.steer(.retryNow, common) }
     }
 
     struct Pause: AsyncParsableCommand {

@@ -38,6 +38,8 @@ struct Subject: DurableActor {
     struct Queues: Declarations {
         let jobs = Queue<Call>()
         let signals = Queue<Bool>()
+        let retried = Queue<Int>(deadLetter: "letters")
+        let letters = Queue<Int>()
         let texts = Queue<String>()
         let approvals = Queue<Int>()
         let stops = Queue<Int>()

@@ -1,0 +1,63 @@
+import Apus
+import NIOHTTP1
+import OperatorCommands
+
+/// Messages that an operator lists, cancels and redelivers. No run takes messages from these two queues.
+struct DeadLetters: Feature {
+    enum Operation: Codable {
+        case add(Int)
+        case cancelOldest
+        case redeliverOldest
+    }
+
+    /// The bodies in each queue, oldest first; nil after an actor restore, which merges messages.
+    private var queues: [String: [Int]]? = ["letters": [], "retried": []]
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let id = dice.id()
+        return dice.pick([.add(id), .add(id), .cancelOldest, .redeliverOldest])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        if case .add(let id) = operation {
+            if try await actor.enqueue("letters", String(id)) { queues?["letters"]?.append(id) }
+            return
+        }
+        guard actor.exists, let oldest = try await messages(in: "letters", actor).first else { return }
+        let redelivers = if case .redeliverOldest = operation { true } else { false }
+        let response = try await actor.command(
+            redelivers ? "redeliver" : "cancel-message", #"{"queue":"letters","message":\#(oldest.id)}"#)
+        try verify(
+            response.changed || redelivers && response.errorCode == "run_ended",
+            "a listed message can be cancelled or redelivered", "\(response)")
+        guard response.changed else { return }
+        queues?["letters"]?.removeAll { $0 == oldest.body }
+        if redelivers { queues?["retried"]?.append(oldest.body) }
+    }
+
+    func check(_ actor: TestActor) async throws {
+        guard actor.exists, let queues, queues.values.contains(where: { !$0.isEmpty }) else { return }
+        for (name, expected) in queues {
+            let found = try await messages(in: name, actor).map(\.body)
+            try verify(
+                found == expected, "a queue lists its acknowledged messages once",
+                "\(actor.key) has \(found) in \(name), expected \(expected)")
+        }
+    }
+
+    private func messages(in queue: String, _ actor: TestActor) async throws -> [(id: Int, body: Int)] {
+        let response = try await actor.world.send(.GET, "\(actor.path)/queues/\(queue)")
+        try verify(response.isSuccess, "a queue can be listed", "\(response)")
+        return (response.body["messages"]?.array ?? []).map {
+            ($0["id"]?.integer ?? 0, $0["body"]?.integer ?? 0)
+        }
+    }
+
+    mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
+        if event == .destroyed { self = Self() }
+    }
+
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        queues = scope == .actor ? nil : backup.queues
+    }
+}
