@@ -76,6 +76,8 @@ extension ActorHost {
                 "apus_runs_ended_total", .counter, "Finished runs, by status.", Double(count),
                 labels: ["status": status])
         }
+        figures += LatencyMetric.steps.figures(total.stepDurations)
+        figures += LatencyMetric.commits.figures(["": total.commitDurations])
         return figures + Self.counterFigures(of: total)
     }
 

@@ -347,5 +347,7 @@ extension HostCounters {
         messagesReceived += other.messagesReceived
         messagesUndelivered += other.messagesUndelivered
         answersDropped += other.answersDropped
+        stepDurations.merge(other.stepDurations, uniquingKeysWith: +)
+        commitDurations = commitDurations + other.commitDurations
     }
 }

@@ -1,3 +1,5 @@
+import ClientProtocol
+
 /// The limits of a host.
 public struct HostSettings: Sendable {
     /// Threads that actors run on; a partition belongs to one of them.
@@ -44,6 +46,8 @@ public struct HostSettings: Sendable {
     package var rehearsal: (@Sendable (_ misfit: String?) -> Void)?
     /// For tests: called in each attempt of a step before its effect, which does not happen if this throws.
     package var beforeEffect: (@Sendable () async throws -> Void)?
+    /// Receives the duration of each step attempt and each sampled commit, on the shard's thread.
+    package var latencyObserver: LatencyMetric.Observer?
     /// For tests: the rules that the host keeps.
     package var rules = HostRules.all
 
@@ -88,4 +92,7 @@ struct HostCounters: Sendable {
     var messagesUndelivered: UInt64 = 0
     /// Answers, and messages that came back, for which nobody is there.
     var answersDropped: UInt64 = 0
+    /// By kind.
+    var stepDurations: [String: LatencyHistogram] = [:]
+    var commitDurations = LatencyHistogram()
 }

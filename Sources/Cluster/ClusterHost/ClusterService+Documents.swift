@@ -3,6 +3,7 @@ import ClientProtocol
 import ControlCore
 import MeshTransport
 import PlacementCore
+import Synchronization
 
 /// What is told about the node and about all actors of the cluster.
 extension ClusterService {
@@ -14,7 +15,8 @@ extension ClusterService {
         let atRisk = maps.map.map { map in
             map.partitions.count { $0.inSync.count(where: map.isLive) < map.settings.replicationFactor }
         }
-        return await local.figures() + [
+        let failovers = LatencyMetric.failovers.figures(maps.failovers.withLock { $0 })
+        return await local.figures() + failovers + [
             NodeFigure(
                 "apus_partitions_at_risk", .gauge,
                 "Partitions in the cluster with fewer live in-sync replicas than required.",

@@ -28,6 +28,7 @@ extension ControlDriver {
             addresses[node] = nil
             transport.assumeIsolated { $0.disconnect(node) }
         }
+        failovers.follow(map, isLinked: links.contains, at: EventLoop.now)
         maps.publish(map)
         setup.onMap(map)
     }

@@ -84,6 +84,7 @@ public actor ControlDriver: ControlPlane {
     /// The process is about to end: being declared down is what it asks for.
     var isLeaving = false
     var saysFarewell = false
+    var failovers: FailoverTracker
 
     /// - Parameter store: what `setup.state` was read from.
     init(_ setup: Setup, store: sending ConsensusStore, transport: MeshTransport) throws {
@@ -91,6 +92,7 @@ public actor ControlDriver: ControlPlane {
         self.transport = transport
         loop = transport.loop
         controller = setup.controller
+        failovers = FailoverTracker(me: setup.replica.node)
         server = try ControlServer(
             id: setup.replica, state: setup.state, settings: Self.consensus, seed: setup.seed)
         // Who votes is in this node's own log, if it is a voter: none of those that it remembers need be one.
@@ -207,6 +209,8 @@ public actor ControlDriver: ControlPlane {
         settle()
         decide()
         maps.isCutOff.store(isCutOff, ordering: .relaxed)
+        checkReadiness()
+        reportFailovers()
     }
 
     func received(_ frame: Frame, from peer: MeshPeer) {
@@ -248,6 +252,7 @@ public actor ControlDriver: ControlPlane {
     func disconnected(_ node: NodeID) {
         guard !hasEnded else { return }
         links.remove(node)
+        failovers.disconnected(from: node)
         let peer = ControlPeer(rawValue: node.rawValue)
         take(client.handle(.gone(peer)))
         take(server.handle(.gone(peer), time: time))

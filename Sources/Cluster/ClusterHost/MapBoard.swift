@@ -1,4 +1,5 @@
 import ApusIdentifiers
+import ClientProtocol
 import PlacementCore
 import Synchronization
 
@@ -20,6 +21,10 @@ public final class MapBoard: Sendable {
     let routeBook = Mutex(RouteState())
     /// Whether this node reaches no majority of the voters, nor all that any partition needs.
     let isCutOff = Atomic<Bool>(false)
+    /// Whether this node's replicas have been in sync at some time since the process started.
+    let hasCaughtUp = Atomic<Bool>(false)
+    /// The durations of the failovers that ended on this node, by cause.
+    let failovers = Mutex<[String: LatencyHistogram]>([:])
 
     private let format = Atomic<UInt8>(FormatVersion.v1.rawValue)
 

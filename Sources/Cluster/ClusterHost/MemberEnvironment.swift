@@ -1,5 +1,6 @@
 import ActorHost
 import ApusIdentifiers
+import ControlCore
 import Logging
 import MeshProtocol
 import MeshTransport
@@ -124,6 +125,7 @@ final class MemberEnvironment: ReplicaEnvironment {
     func serve(_ partition: PartitionID, in epoch: Epoch) {
         logger.info("serving partition \(partition.rawValue) in epoch \(epoch.rawValue)")
         events.append(.serve(partition, epoch))
+        control.assumeIsolated { $0.failovers.served(partition, at: EventLoop.now) }
     }
 
     func standDown(_ partition: PartitionID, in epoch: Epoch) {

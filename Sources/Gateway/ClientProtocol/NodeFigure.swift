@@ -4,6 +4,8 @@ public struct NodeFigure: Hashable, Sendable {
         /// Only grows, and begins at 0 with the process.
         case counter
         case gauge
+        /// A distribution of durations, whose sum in seconds is the value.
+        case histogram
     }
 
     public var name: String
@@ -12,6 +14,7 @@ public struct NodeFigure: Hashable, Sendable {
     public var help: String
     public var value: Double
     public var labels: [Label]
+    package var histogram: LatencyHistogram?
 
     public struct Label: Hashable, Sendable {
         public var name: String
@@ -51,12 +54,25 @@ public struct NodeFigure: Hashable, Sendable {
         for figures in order.compactMap({ groups[$0] }) {
             text += "# HELP \(figures[0].name) \(escaped(figures[0].help, quotes: false))\n"
             text += "# TYPE \(figures[0].name) \(figures[0].kind.rawValue)\n"
-            for figure in figures { text += "\(figure.name)\(figure.labelText) \(number(figure.value))\n" }
+            for figure in figures { text += figure.lines }
         }
         return text
     }
 
-    private var labelText: String {
+    private var lines: String {
+        let suffix = "\(Self.text(labels)) \(Self.number(value))\n"
+        guard let histogram else { return name + suffix }
+        let bounds = LatencyHistogram.boundsMicros.map { Double($0) / 1e6 } + [.infinity]
+        var (text, count) = ("", 0 as UInt64)
+        for (bound, own) in zip(bounds, histogram.counts) {
+            count += own
+            let bucket = labels + [Label(name: "le", value: Self.number(bound))]
+            text += "\(name)_bucket\(Self.text(bucket)) \(count)\n"
+        }
+        return text + "\(name)_sum\(suffix)\(name)_count\(Self.text(labels)) \(count)\n"
+    }
+
+    private static func text(_ labels: [Label]) -> String {
         guard !labels.isEmpty else { return "" }
         let pairs = labels.map { "\($0.name)=\"\(Self.escaped($0.value, quotes: true))\"" }
         return "{\(pairs.joined(separator: ","))}"

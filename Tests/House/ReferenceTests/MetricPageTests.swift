@@ -18,7 +18,8 @@ struct MetricPageTests {
 
     @Test func everyMetricIsListed() throws {
         let rows = try Self.helpTexts().sorted { $0.key < $1.key }.map { name, help in
-            ["`\(name)`", name.hasSuffix("_total") ? "counter" : "gauge", help]
+            let other = name.hasSuffix("_duration_seconds") ? "histogram" : "gauge"
+            return ["`\(name)`", name.hasSuffix("_total") ? "counter" : other, help]
         }
         try ReferencePage("metrics").expect(
             section: "metrics", toBe: ReferencePage.table(["Metric", "Type", "Description"], rows))
@@ -28,7 +29,8 @@ struct MetricPageTests {
         let files = try ["yml", "json"].flatMap {
             try ReferencePage.sources(in: "deploy/monitoring", extension: $0)
         }
-        let used = Set(files.flatMap { $0.matches(of: /apus_[a-z_]+/) }.map { String($0.output) })
+        let series = files.flatMap { $0.matches(of: /apus_[a-z_]+/) }.map { String($0.output) }
+        let used = Set(series.map { $0.replacing(/_seconds_(bucket|sum|count)$/, with: "_seconds") })
         #expect(used.contains("apus_requests_total"))
         #expect(try used.subtracting(Self.helpTexts().keys) == [])
     }

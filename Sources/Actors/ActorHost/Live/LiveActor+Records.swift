@@ -66,6 +66,7 @@ extension LiveActor {
         let body = try commit.seal(
             of: id, operations, entry, &runState.core, wake: wake, version: shard.store.formatVersion,
             &shard.round.scratch)
+        slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
         lastPosition = shard.append(body, to: log)
         if changes > 0 { parts.database.connection.recorded(changes, at: lastPosition) }
     }

@@ -1,6 +1,7 @@
 import Apus
 import ApusIdentifiers
 import ByteCoding
+import ClientProtocol
 import DequeModule
 import Logging
 import PartitionStore
@@ -56,6 +57,7 @@ final class OwnedPartition: @unchecked Sendable {
     private var splitRecords: [ClosedRange<UInt64>] = []
     /// Output that waits for the commit of a position, in the order of the positions.
     private var gate = Deque<(position: LogPosition, release: Release)>()
+    var meter = PartitionMeter()
     /// Requests without a response.
     var open = OpenSet<ShardRequest>()
     /// Called once when the state store has applied more records.
@@ -128,6 +130,10 @@ final class OwnedPartition: @unchecked Sendable {
     func commit(_ position: LogPosition, _ reading: ClockReading) {
         guard position > committed else { return }
         (committed, waitingSince) = (position, reading.monotonic)
+        if let micros = meter.didCommit(through: position, at: reading.monotonic) {
+            shard.counters.commitDurations.observe(micros: micros)
+            shard.settings.latencyObserver?(.commits, "", micros)
+        }
         guard !splitRecords.isEmpty else { return }
         splitRecords.removeAll { $0.upperBound <= position.rawValue }
         if let open = splitRecords.first, open.contains(position.rawValue) {

@@ -14,6 +14,10 @@ struct RunEventHandler {
         case .attemptStarted:
             shard.counters.steps += 1
             actor.touch()
+        case .attemptEnded(let micros):
+            let kind = actor.address.kind.name
+            shard.counters.stepDurations[kind, default: LatencyHistogram()].observe(micros: micros)
+            shard.settings.latencyObserver?(.steps, kind, micros)
         case .attemptFailed: shard.counters.stepFailures += 1
         case .descriptionChanged: log.observers.noteChange(of: actor.address)
         case .retrying(let message, let metadata):

@@ -48,6 +48,8 @@ protocol RunHost: QueueHost, Guest, OpenCallOwner {
 /// An event that a run reports to its host.
 enum RunEvent {
     case attemptStarted
+    /// The effect of an attempt has returned, or was abandoned.
+    case attemptEnded(micros: UInt64)
     case attemptFailed
     /// The run's description has changed without a record, so observers must be notified.
     case descriptionChanged

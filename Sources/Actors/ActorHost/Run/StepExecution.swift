@@ -21,6 +21,8 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var beginning: UInt64 = 0
     /// The outcomes of the attempts up to this one are no longer needed.
     var abandoned: UInt64 = 0
+    /// When the running effect began, in microseconds of `SystemClock.awake`.
+    var effectStart: UInt64?
     /// Whether the running attempt has sent a heartbeat.
     var hasHeartbeat = false
     /// How long the running attempt may delay a handover.
@@ -49,6 +51,14 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     /// Resumes the run's code, at most once.
     func resume(_ result: Result<OperationResult, any Error>) {
         if end() { continuation.resume(with: result) }
+    }
+
+    /// Notes that the running attempt is over, and measures its effect.
+    func endAttempt() {
+        (task, isRunning) = (nil, false)
+        if let start = effectStart.take() {
+            runner.run.host.report(.attemptEnded(micros: SystemClock.awake - start))
+        }
     }
 
     override func lose() { resume(.failure(RunClosed())) }

@@ -175,7 +175,7 @@ struct StepRunner {
         var attempt = attempt(number, at: step.node)
         (attempt.control, attempt.timeout) = (step, step.request.timeout)
         let (effect, before) = (step.request.effect, run.host.settings.beforeEffect)
-        step.beginning = number
+        (step.beginning, step.effectStart) = (number, SystemClock.awake)
         let task = run.host.executor.admit(step) {
             StepAttempt.run(attempt) {
                 Task.immediate(executorPreference: step) {
@@ -244,7 +244,7 @@ struct StepRunner {
         _ step: StepExecution, _ number: UInt64, _ result: Result<RecordedValue, any Error>
     ) {
         guard isRunning(step, number) else { return }
-        (step.task, step.isRunning) = (nil, false)
+        step.endAttempt()
         run.host.touch()
         switch result {
         case .success(let value):
@@ -354,7 +354,7 @@ struct StepRunner {
         run.host.logger.critical("\(reason)")
         // The attempt may have timed out while its trap was located.
         if isRunning(step, step.trappedAttempt ?? step.attempt) {
-            (step.task, step.isRunning) = (nil, false)
+            step.endAttempt()
             attemptFailed(step, FailureRecord(type: "Trapped", message: loss.description))
         } else if step.trappedAttempt == nil {
             return
@@ -445,6 +445,7 @@ struct StepRunner {
 
     private func abandonAttempt(of step: StepExecution) {
         run.host.cancel(step.task)
-        (step.task, step.isRunning, step.abandoned) = (nil, false, step.attempt)
+        step.endAttempt()
+        step.abandoned = step.attempt
     }
 }

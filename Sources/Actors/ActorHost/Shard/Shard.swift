@@ -164,10 +164,12 @@ final class Shard: @unchecked Sendable {
         guard !log.isOver else { return log.position }
         if SplitRecord.isNeeded(for: body) { return appendInParts(body, to: log) }
         if body.byteCount <= RecordAdmission.turnBytesMax { log.outbox.trim(in: &body) }
+        let bytes = body.byteCount
         let record = log.seal(body, reading)
         round.records.append(record)
         log.observers.noteChanges(in: record)
         counters.records += 1
+        log.meter.didAppend(record.position, bytes: bytes, at: reading.monotonic)
         if !settings.rules.contains(.outboxAfterCommit) { log.outbox.didCommit() }
         return record.position
     }

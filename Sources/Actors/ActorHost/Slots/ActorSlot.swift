@@ -12,6 +12,7 @@ final class ActorSlot: OpenEntry {
     var actor: LiveActor?
     /// The slot's index in `LiveActors`.
     var place: Int?
+    var load = LoadMeter()
 
     init(_ address: ActorAddress, _ lifecycle: Lifecycle = .unloaded(.enabled)) {
         self.address = address

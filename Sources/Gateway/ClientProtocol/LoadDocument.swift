@@ -1,0 +1,73 @@
+/// The busiest actors and partitions of a node or a cluster, as `GET /busiest` returns them.
+public struct LoadDocument: Hashable, Sendable, Codable {
+    /// The maximum length of each list.
+    package static let entriesMax = 1_000
+
+    /// The recent load of one actor or partition.
+    package struct Entry: Hashable, Sendable, Codable {
+        /// `nil` for a partition.
+        package var kind: String?
+        package var key: [String]?
+        package var partition: UInt32
+        package var node: UInt64
+        package var requestsPerSecond: Double
+        package var recordsPerSecond: Double
+        package var bytesPerSecond: Double
+
+        package init(partition: UInt32, node: UInt64, requests: Double, records: Double, bytes: Double) {
+            (self.partition, self.node) = (partition, node)
+            (requestsPerSecond, recordsPerSecond, bytesPerSecond) = (requests, records, bytes)
+        }
+
+        /// The sort key.
+        package var load: Double { requestsPerSecond + recordsPerSecond }
+    }
+
+    package var actors: [Entry]
+    package var partitions: [Entry]
+
+    package init(actors: [Entry] = [], partitions: [Entry] = []) {
+        (self.actors, self.partitions) = (actors, partitions)
+    }
+
+    /// Keeps the busiest entries of several documents, in descending order of load.
+    package init(merging documents: [LoadDocument], limit: Int) {
+        func busiest(_ entries: [Entry]) -> [Entry] {
+            Array(entries.sorted { ($0.load, $1.partition) > ($1.load, $0.partition) }.prefix(limit))
+        }
+        actors = busiest(documents.flatMap(\.actors))
+        partitions = busiest(documents.flatMap(\.partitions))
+    }
+
+    package var payload: Payload {
+        var json = JSONText()
+        json.object { json in
+            for (name, entries) in [("actors", actors), ("partitions", partitions)] {
+                json.member(name) { json in
+                    json.array { json in for entry in entries { json.element(entry.write) } }
+                }
+            }
+        }
+        return Payload(json.bytes)
+    }
+}
+
+extension LoadDocument.Entry {
+    fileprivate func write(to json: inout JSONText) {
+        json.object { json in
+            if let kind, let key {
+                json.member("kind") { $0.string(kind) }
+                json.member("key") { json in
+                    json.array { json in for part in key { json.element { $0.string(part) } } }
+                }
+            }
+            json.member("partition") { $0.raw(String(partition)) }
+            json.member("node") { $0.raw(String(node)) }
+            let rates = [
+                ("requestsPerSecond", requestsPerSecond), ("recordsPerSecond", recordsPerSecond),
+                ("bytesPerSecond", bytesPerSecond),
+            ]
+            for (name, rate) in rates { json.member(name) { $0.raw("\((rate * 100).rounded() / 100)") } }
+        }
+    }
+}
