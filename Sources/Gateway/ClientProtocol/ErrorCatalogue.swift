@@ -79,6 +79,9 @@ extension ActorError.Code {
     /// The message waited longer than the queue's `retention` and was dropped.
     public static let messageExpired = Self(
         "queue.message_expired", 410, "Send it again, or raise `retention`.")
+    /// An operator cancelled the message before the run took it.
+    public static let messageCancelled = Self(
+        "queue.message_cancelled", 410, "Send it again if it is still needed.")
     /// The kind declares no such event.
     public static let eventUnknown = Self("event.unknown", 404, "Use an event from `metadata.known`.")
     /// Too many messages are waiting for delivery to the target's partition.
@@ -288,7 +291,8 @@ extension ActorError.Code {
         actorNotFound, kindNotFound, actionNotFound, validationFailed, duplicateKey, actorDestroyed,
         actionTimedOut, codeTrapped, actorQuarantined, actorParked, stateUnreadable, databaseUnreadable,
         runEnded, runFailed, runCancelled, notRecoverable, notPausable, notRestorable, halfRestored,
-        internalError, unreadableReply, queueUnknown, queueFull, messageExpired, eventUnknown, outboxFull,
+        internalError, unreadableReply, queueUnknown, queueFull, messageExpired, messageCancelled,
+        eventUnknown, outboxFull,
         tooLarge, tooManyMessages, tooDeep, scheduleInvalid, scheduleUnnamed, tooManySchedules,
         databaseStatement, databaseConstraint, databaseRefused, databaseLimit, databaseValue, databaseEnded,
         databaseUnavailable, databaseDamaged, malformedRequest, routeNotFound, methodNotAllowed,

@@ -23,7 +23,7 @@ struct MessageCommands {
         guard let message = queues.mailbox.messages(in: queue).first(where: { $0.number == number }) else {
             return Self.missing(number, queue)
         }
-        let error = ActorError(.messageExpired, "an operator cancelled the message in queue \"\(queue)\"")
+        let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
         queues.remove(number)
         let operations = [.deleteMessage(number)] + queues.answer(message.requester, .failure(error), actor)
         let change = RunChange(operations: operations) { actor.tellWaiters(of: number, .failure(error)) }
