@@ -218,11 +218,11 @@ let package = Package(
         driver("ActorDatabase", in: "Storage", ["CApusSQLite", "CApusCaptureVFS", "SQLValues"]),
         driver(
             "PartitionStore", in: "Storage",
-            ["SQLiteDriver", "DurableFiles", "ReplicationCore", "CApusAllocator", deque]),
+            ["SQLiteDriver", "DurableFiles", "ReplicationCore", "WorkflowCore", "CApusAllocator", deque]),
 
         // Gateway: the client protocol and its server
         core("AccessCore", in: "Gateway"),
-        core("ClientProtocol", in: "Gateway", ["AccessCore"]),
+        core("ClientProtocol", in: "Gateway", ["AccessCore", "SQLValues"]),
         core("ClientRouting", in: "Gateway", ["ClientProtocol"]),
         core("SessionCore", in: "Gateway", ["ClientProtocol"]),
         driver("ReplyChannels", in: "Gateway", ["ClientProtocol"]),

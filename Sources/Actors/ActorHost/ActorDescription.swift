@@ -78,6 +78,7 @@ enum ActorDescription {
                 json.member(run.status.standsStill ? "reason" : "waitingFor") { $0.string(run.detail) }
             }
             json.member("explanation") { $0.string(RunExplanation.text(run, parking, next: next)) }
+            DiagnosisDescription.write(run, parking, &json)
             if !run.openOperations.isEmpty { json.member("open") { write(run.openOperations, &$0) } }
             if let output = run.output { json.member("output") { $0.value(output) } }
             if let failure = run.failure { json.member("failure") { write(failure, &$0) } }

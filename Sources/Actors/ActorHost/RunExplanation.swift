@@ -6,6 +6,32 @@ import WorkflowCore
 enum RunExplanation {
     /// - Parameter next: when something is due by itself, microseconds since 1970.
     static func text(_ run: RunRecord, _ parking: Parking?, next: UInt64?) -> String {
+        let status = statusText(run, parking, next: next)
+        return parking == nil && !run.status.hasEnded ? status + details(run.diagnosis) : status
+    }
+
+    /// Names the last error of a step that is retried, every wait, and every failed branch.
+    private static func details(_ diagnosis: RunDiagnosis) -> String {
+        func more(_ count: UInt64) -> [String] { count > 0 ? ["and \(count) more"] : [] }
+        var text = ""
+        if let error = diagnosis.error, error != diagnosis.failedBranches.first?.failure {
+            text += " Step \"\(diagnosis.step)\" last failed with \(error.type) (\(error.message))."
+        }
+        if !diagnosis.waits.isEmpty {
+            let waits = diagnosis.waits + more(diagnosis.omittedWaits)
+            text += " Its branches are waiting for: \(waits.joined(separator: "; "))."
+        }
+        if !diagnosis.failedBranches.isEmpty {
+            let branches = diagnosis.failedBranches.map {
+                "\"\($0.path)\" with \($0.failure.type) (\($0.failure.message))"
+            }
+            let list = (branches + more(diagnosis.omittedBranches)).joined(separator: "; ")
+            text += " \(branches.count == 1 ? "A branch has" : "Branches have") failed: \(list)."
+        }
+        return text
+    }
+
+    private static func statusText(_ run: RunRecord, _ parking: Parking?, next: UInt64?) -> String {
         let since = time(run.since)
         if let parking {
             return
@@ -19,10 +45,7 @@ enum RunExplanation {
                 ? "The run is executing." : "The run has been executing \(run.detail) since \(since)."
         case .sleeping: return "The run has been sleeping since \(since) and wakes at \(time(next))."
         case .retrying:
-            return """
-                The run has been waiting since \(since) for \(run.detail), which starts at \
-                \(time(next)). See its history for the last failure.
-                """
+            return "The run has been retrying since \(since); \(run.detail) starts at \(time(next))."
         case .waiting:
             var text = "The run has been waiting for \(run.detail) since \(since)"
             if let next { text += " (timeout at \(time(next)))" }

@@ -16,11 +16,7 @@ struct RunExplanationTests {
         arguments: [
             (.running, "step 1", "The run has been executing step 1 since A."),
             (.sleeping, "", "The run has been sleeping since A and wakes at B."),
-            (
-                .retrying, "try 2",
-                "The run has been waiting since A for try 2, which starts at B. See its history for the "
-                    + "last failure."
-            ),
+            (.retrying, "try 2", "The run has been retrying since A; try 2 starts at B."),
             (
                 .waiting, "a message",
                 "The run has been waiting for a message since A (timeout at B). Send a message to "

@@ -193,6 +193,20 @@ struct GoldenTests {
         #expect(try RunRecord.decode(head + digest + open) == record)
     }
 
+    @Test func aRunRecordWithADiagnosis() throws {
+        var record = RunRecord(status: .waiting, since: 2, startedAt: 3)
+        record.inputDigest = InputDigest(rawValue: 5)
+        (record.diagnosis.step, record.diagnosis.error) = ("s", FailureRecord(type: "E", message: "m"))
+        (record.diagnosis.waits, record.diagnosis.omittedWaits) = (["w"], 7)
+        record.diagnosis.awaitedRuns = ["a"]
+        record.diagnosis.failedBranches = [.init(path: "b", failure: FailureRecord(type: "F", message: ""))]
+        let head: [UInt8] = [10, 4, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0]
+        let unused: [UInt8] = [0, 0, 0, 0, 0, 0]
+        let diagnosis: [UInt8] = [1, 115, 1, 1, 69, 1, 109, 1, 1, 119, 1, 1, 97, 1, 1, 98, 1, 70, 0, 7, 0]
+        #expect(record.encoded() == head + unused + diagnosis)
+        #expect(try RunRecord.decode(head + unused + diagnosis) == record)
+    }
+
     @Test func aTakenMessageWithASenderHasVersion10() throws {
         let message = TakenMessage(number: 1, queue: "q", body: [49], requester: nil, sender: [0, 2])
         let entry = HistoryEntry(
@@ -229,8 +243,8 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.head + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 10, newest: 9)) {
-            try RunRecord.decode([10])
+        #expect(throws: WireError.version(what: "run record", found: 11, newest: 10)) {
+            try RunRecord.decode([11])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {
             try RunRecord.decode([1, 13, 0, 0, 0, 0, 0])

@@ -92,6 +92,8 @@ extension FuzzTarget {
         run.openOperations = [
             ActiveOperation(.step, at: HistoryPath([.name("a")]), .running, count: 2, startedAt: 9)
         ]
+        (run.diagnosis.step, run.diagnosis.waits, run.diagnosis.awaitedRuns) = ("a", ["w"], ["child/a"])
+        run.diagnosis.failedBranches = [.init(path: "r/b", failure: FailureRecord(type: "E", message: "m"))]
         return run
     }()
 

@@ -37,6 +37,9 @@ struct RunCalls {
         _ call: OpenOperation<[UInt8]?>
     ) throws {
         let (node, recorded) = try run.visit(name, .call, in: scope)
+        let needsRun =
+            outgoing.action == ActorRequest.Operation.awaitRunAction
+            || OutgoingCall.queue(requestedBy: outgoing.action) != nil
         switch recorded {
         case .call(_, _, .answered(let reply)): call.resume(.success(reply))
         case .call(_, _, .timedOut):
@@ -44,7 +47,8 @@ struct RunCalls {
             call.resume(.success(nil))
         case .call(let sent, let deadline, .waiting):
             // New code may have added or removed the timeout.
-            awaitResponse(to: sent, within.map { deadline ?? (run.now + $0).rawValue }, at: node, call)
+            let deadline = within.map { deadline ?? (run.now + $0).rawValue }
+            awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
         default:
             if run.host.formatVersion < .v3, OutgoingCall.queue(requestedBy: outgoing.action) != nil {
                 let error = ActorError.upgradePending("a request to another actor's queue", needs: .v3)
@@ -54,7 +58,7 @@ struct RunCalls {
             post(run.host.message(content, to: outgoing.target), at: node, call) { sent, operation in
                 let deadline = within.map { (run.now + $0).rawValue }
                 run.host.record([operation, run.entry(.call(sent, deadline: deadline, .waiting), at: node)])
-                awaitResponse(to: sent, deadline, at: node, call)
+                awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
             }
         }
     }
@@ -74,7 +78,8 @@ struct RunCalls {
     }
 
     private func awaitResponse(
-        to sent: SentMessage, _ deadline: UInt64?, at node: Node, _ call: OpenOperation<[UInt8]?>
+        to sent: SentMessage, needsRun: Bool, _ deadline: UInt64?, at node: Node,
+        _ call: OpenOperation<[UInt8]?>
     ) {
         let timeOut = {
             let entry = run.entry(.call(sent, deadline: deadline, .timedOut), at: node)
@@ -82,7 +87,7 @@ struct RunCalls {
         }
         if let deadline, deadline <= run.now.rawValue, run.catchUp.isAheadOfOtherEvents { return timeOut() }
         run.waits.begin(
-            .answer(target: sent.target), at: node, until: deadline,
+            .answer(target: sent.target, needsRun: needsRun), at: node, until: deadline,
             RunWaits.Wait(call: call, due: timeOut, answered: { call.resume(.success($0)) }))
     }
 

@@ -60,8 +60,10 @@ public struct ActiveOperation: Hashable, Sendable {
 }
 
 extension RunCore {
-    /// Removes the list from the record, for a store whose format version cannot hold it.
-    public mutating func forgetOpenOperations() { record.openOperations = [] }
+    /// Removes the list and the diagnosis from the record, for a format version that cannot hold them.
+    public mutating func forgetOpenOperations() {
+        (record.openOperations, record.diagnosis) = ([], RunDiagnosis())
+    }
 
     /// Lists unfinished joins and races, their branches, and the steps and waits in progress.
     ///

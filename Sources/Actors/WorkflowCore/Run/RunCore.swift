@@ -20,8 +20,8 @@ public struct RunCore: ~Copyable, Sendable {
             /// The next attempt of the step with the same ticket.
             case retry
             case message(queues: [String], limit: Int)
-            /// The answer of another actor.
-            case answer(target: String)
+            /// The answer of another actor. With `needsRun`, only that actor's run can produce it.
+            case answer(target: String, needsRun: Bool = false)
             /// Room for a message to another actor.
             case room(target: String)
         }
@@ -248,32 +248,10 @@ public struct RunCore: ~Copyable, Sendable {
     /// Brings status, detail and time of the record up to date (W80).
     public mutating func describe() {
         guard !record.status.hasEnded, !record.status.standsStill else { return }
-        let (status, detail, since) = activity
-        record.status = unwinding == nil ? status : .rollingBack
-        (record.detail, record.since) = (detail, since)
-        record.openOperations = openOperations
-    }
-
-    private var activity: (status: RunStatus, detail: String, since: UInt64) {
-        let running = steps.filter { $0.value.phase == .running }
-        if let step = running.min(by: { $0.key < $1.key })?.value {
-            let detail = "step \"\(history.path(of: step.node))\", attempt \(step.attempts)"
-            return (.running, detail, step.attemptStartedAt)
-        }
-        guard let (ticket, wait) = waits.min(by: { $0.key < $1.key }) else {
-            return (.running, "", history.passedAt())
-        }
-        switch wait.goal {
-        case .sleep: return (.sleeping, "a timer", wait.since)
-        case .retry:
-            let path = steps[ticket].map { "\(history.path(of: $0.node))" } ?? ""
-            return (.retrying, "the next attempt of step \"\(path)\"", wait.since)
-        case .message(let queues, _):
-            let names = queues.map { "\"\($0)\"" }.joined(separator: " or ")
-            return (.waiting, "a message in \(names)", wait.since)
-        case .answer(let target): return (.waiting, "the answer of \(target)", wait.since)
-        case .room(let target): return (.waiting, "room for a message to \(target)", wait.since)
-        }
+        let activity = RunActivity(steps: steps, waits: waits, forks: forks, history: history)
+        record.status = unwinding == nil ? activity.status : .rollingBack
+        (record.detail, record.since) = (activity.detail, activity.since)
+        (record.openOperations, record.diagnosis) = (openOperations, activity.diagnosis)
     }
 }
 
@@ -289,6 +267,7 @@ extension RunCore {
     /// The run ends for good (W6).
     public mutating func end(_ status: RunStatus, _ failure: FailureRecord?, at time: Timestamp) {
         turn(to: status, at: time, failure: failure)
+        if status == .failed, let failure { record.diagnosis = RunDiagnosis(of: failure, in: history) }
         isClosed = true
         // Frees its memory.
         if steps.isEmpty { steps = [:] }
@@ -297,6 +276,7 @@ extension RunCore {
     /// The run's code has failed: what it did is to be undone, then it ends.
     public mutating func unwind(because failure: FailureRecord) {
         (unwinding, record.status, record.failure, isChanged) = (failure, .rollingBack, failure, true)
+        record.diagnosis = RunDiagnosis()
     }
 
     /// What it did is undone: it ends.

@@ -26,7 +26,7 @@ public enum RunStatus: UInt8, Sendable, CaseIterable {
 /// What is stored of a run as a whole, beside its history.
 public struct RunRecord: Hashable, Sendable {
     /// The newest version. A record is written in the oldest version that can hold it.
-    public static let version: UInt8 = 9
+    public static let version: UInt8 = 10
     public static let outputBytesMax = 256 << 10
 
     public var status: RunStatus
@@ -62,6 +62,7 @@ public struct RunRecord: Hashable, Sendable {
     public var pendingCommand: PendingCommand?
     /// The structure of unfinished joins and races when the run was last described.
     public var openOperations: [ActiveOperation] = []
+    public var diagnosis = RunDiagnosis()
 
     public init(
         status: RunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
@@ -95,6 +96,7 @@ public struct RunRecord: Hashable, Sendable {
         }
         if !openOperations.isEmpty { version = 8 }
         if !links.isEmpty { version = 9 }
+        if !diagnosis.isEmpty { version = 10 }
         var writer = ByteWriter(capacity: 48)
         writer.byte(version)
         writer.byte(status.rawValue)
@@ -128,6 +130,7 @@ public struct RunRecord: Hashable, Sendable {
         writer.varint(openOperations.count)
         for operation in openOperations { operation.write(to: &writer) }
         if version > 8 { links.write(to: &writer) }
+        if version > 9 { diagnosis.write(to: &writer) }
         return writer.bytes
     }
 
@@ -177,6 +180,7 @@ public struct RunRecord: Hashable, Sendable {
         if version > 6 { try record.readVersion7(&reader) }
         if version > 7 { record.openOperations = try ActiveOperation.readAll(&reader) }
         if version > 8 { record.links = try RunLinks(from: &reader) }
+        if version > 9 { record.diagnosis = try RunDiagnosis(from: &reader) }
         try reader.finish()
         return record
     }

@@ -61,7 +61,7 @@ extension RunRecord {
     ) -> RunRecord {
         var next = self
         (next.status, next.since, next.detail, next.failure) = (status, since, detail, failure)
-        next.openOperations = []
+        (next.openOperations, next.diagnosis) = ([], RunDiagnosis())
         if status.hasEnded { (next.crashWakes, next.pendingCommand) = (0, nil) }
         if status != .completed { next.output = nil }
         return next

@@ -1,0 +1,99 @@
+/// The search attributes of one actor: the only item in `ItemSpace.attributes`.
+///
+///     version u8 | signature u64 | count varint | (name, is list, count varint, values)...
+package struct AttributeRecord: Hashable, Sendable {
+    package struct Attribute: Hashable, Sendable {
+        package var name: String
+        package var isList: Bool
+        /// Empty if the actor has no value.
+        package var values: [AttributeValue]
+
+        package init(name: String, isList: Bool, values: [AttributeValue]) {
+            (self.name, self.isList, self.values) = (name, isList, values)
+        }
+    }
+
+    package static let version: UInt8 = 1
+    package static let itemID: [UInt8] = [0]
+
+    /// Identifies the declarations that produced the values; see `AttributeSchema.signature`.
+    package var signature: UInt64
+    package var attributes: [Attribute]
+
+    package init(signature: UInt64, attributes: [Attribute]) {
+        (self.signature, self.attributes) = (signature, attributes)
+    }
+
+    package subscript(name: String) -> [AttributeValue] { attributes.first { $0.name == name }?.values ?? [] }
+
+    package func encoded() -> [UInt8] {
+        var writer = ByteWriter(capacity: 96)
+        writer.byte(Self.version)
+        writer.fixed(signature)
+        writer.varint(attributes.count)
+        for attribute in attributes {
+            writer.string(attribute.name)
+            writer.bool(attribute.isList)
+            writer.varint(attribute.values.count)
+            for value in attribute.values { writer.blob(value.bytes) }
+        }
+        return writer.bytes
+    }
+
+    package static func decode(_ bytes: [UInt8]) throws(WireError) -> AttributeRecord {
+        var reader = ByteReader(bytes)
+        let found = try reader.byte()
+        guard found == version else {
+            throw .version(what: "search attributes", found: UInt64(found), newest: UInt64(version))
+        }
+        var record = AttributeRecord(signature: try reader.fixed(), attributes: [])
+        for _ in 0..<(try reader.count("search attributes", limit: AttributeSchema.countMax)) {
+            var attribute = Attribute(name: try reader.string(), isList: try reader.bool(), values: [])
+            for _ in 0..<(try reader.count("attribute values", limit: reader.remaining)) {
+                attribute.values.append(try AttributeValue(stored: try reader.blob()))
+            }
+            record.attributes.append(attribute)
+        }
+        try reader.finish()
+        return record
+    }
+}
+
+/// The search attributes that a kind declares.
+package struct AttributeSchema: Hashable, Sendable {
+    package struct Attribute: Hashable, Sendable {
+        package var name: String
+        package var type: AttributeType
+        package var isList: Bool
+        /// Raised by the author when the derivation changes.
+        package var version: Int
+
+        package init(name: String, type: AttributeType, isList: Bool, version: Int) {
+            (self.name, self.type, self.isList, self.version) = (name, type, isList, version)
+        }
+    }
+
+    /// The maximum number of attributes of one kind.
+    package static let countMax = 32
+
+    /// Sorted by name, so that reordering the declarations causes no backfill.
+    package let attributes: [Attribute]
+    /// A hash of the declarations. Stored attributes with another signature are derived again.
+    package let signature: UInt64
+
+    package init(_ attributes: [Attribute]) {
+        self.attributes = attributes.sorted { $0.name < $1.name }
+        var writer = ByteWriter()
+        for attribute in self.attributes {
+            writer.string(attribute.name)
+            writer.byte(attribute.type.rawValue)
+            writer.bool(attribute.isList)
+            writer.signed(Int64(attribute.version))
+        }
+        signature = XXH64.hash(writer.bytes)
+    }
+
+    package var isEmpty: Bool { attributes.isEmpty }
+
+    package subscript(name: String) -> Attribute? { attributes.first { $0.name == name } }
+}

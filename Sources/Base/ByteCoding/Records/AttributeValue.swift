@@ -1,0 +1,96 @@
+/// The type of a search attribute.
+package enum AttributeType: UInt8, CaseIterable, Sendable {
+    case string = 1, integer, number, boolean, date
+
+    package var name: String { "\(self)" }
+}
+
+/// One value of a search attribute, in an encoding whose byte order is the order of the values.
+///
+/// The first byte is the type. No encoding is a prefix of another one, unless 0xFF follows.
+package struct AttributeValue: Hashable, Comparable, Sendable {
+    package enum Content: Hashable, Sendable {
+        case string(String)
+        case integer(Int64)
+        case number(Double)
+        case boolean(Bool)
+        /// Milliseconds since 1970.
+        case date(Int64)
+    }
+
+    /// Only this many bytes of a string are indexed.
+    package static let stringBytesMax = 512
+    private static let signBit: UInt64 = 1 << 63
+
+    package let bytes: [UInt8]
+
+    package init(_ content: Content) {
+        func fixed(_ type: AttributeType, _ bits: UInt64) -> [UInt8] {
+            [type.rawValue] + TurnOperation.itemID(bits)
+        }
+        switch content {
+        case .string(let text): bytes = Self.stringPrefix(text.prefix(bytes: Self.stringBytesMax)) + [0]
+        case .integer(let number): bytes = fixed(.integer, UInt64(bitPattern: number) ^ Self.signBit)
+        case .date(let millis): bytes = fixed(.date, UInt64(bitPattern: millis) ^ Self.signBit)
+        case .boolean(let flag): bytes = [AttributeType.boolean.rawValue, flag ? 1 : 0]
+        case .number(let number):
+            // Negative zero must equal zero.
+            let bits = (number == 0 ? 0 : number).bitPattern
+            bytes = fixed(.number, bits & Self.signBit == 0 ? bits | Self.signBit : ~bits)
+        }
+    }
+
+    /// Validates a stored encoding.
+    package init(stored: [UInt8]) throws(WireError) {
+        guard let content = Self.decode(stored), Self(content).bytes == stored else {
+            throw .invalid("invalid value of a search attribute")
+        }
+        bytes = stored
+    }
+
+    /// The bytes with which the encoding of every string that has this prefix begins.
+    package static func stringPrefix(_ text: String) -> [UInt8] {
+        var bytes = [AttributeType.string.rawValue]
+        bytes.reserveCapacity(text.utf8.count + 2)
+        for byte in text.utf8 {
+            bytes.append(byte)
+            if byte == 0 { bytes.append(0xFF) }
+        }
+        return bytes
+    }
+
+    /// The length of the encoded value that begins at `start`.
+    package static func length(in bytes: [UInt8], at start: Int) -> Int {
+        guard start < bytes.count else { return 0 }
+        guard bytes[start] == AttributeType.string.rawValue else {
+            return min(bytes.count - start, bytes[start] == AttributeType.boolean.rawValue ? 2 : 9)
+        }
+        var index = start + 1
+        while index < bytes.count {
+            index += 1
+            if bytes[index - 1] == 0, index == bytes.count || bytes[index] != 0xFF { break }
+        }
+        return index - start
+    }
+
+    // Both initializers ensure that the bytes decode.
+    package var content: Content { Self.decode(bytes) ?? .boolean(false) }
+
+    private static func decode(_ bytes: [UInt8]) -> Content? {
+        guard let type = bytes.first.flatMap(AttributeType.init(rawValue:)) else { return nil }
+        let bits = bytes.dropFirst().prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        switch type {
+        case .string:
+            return String(validating: bytes.dropFirst().dropLast().filter { $0 != 0xFF }, as: UTF8.self)
+                .map(Content.string)
+        case .integer: return .integer(Int64(bitPattern: bits ^ signBit))
+        case .date: return .date(Int64(bitPattern: bits ^ signBit))
+        case .boolean: return .boolean(bits == 1)
+        case .number:
+            let number = Double(bitPattern: bits & signBit == 0 ? ~bits : bits ^ signBit)
+            return number.isFinite ? .number(number) : nil
+        }
+    }
+
+    package static func < (a: Self, b: Self) -> Bool { a.bytes.lexicographicallyPrecedes(b.bytes) }
+}
