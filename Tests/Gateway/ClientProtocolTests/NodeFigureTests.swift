@@ -21,4 +21,20 @@ struct NodeFigureTests {
 
                 """#)
     }
+
+    @Test func aHistogramHasCumulativeBucketsWithInclusiveBounds() {
+        var (first, second) = (LatencyHistogram(), LatencyHistogram())
+        for micros: UInt64 in [100, 101, 1_000_000] { first.observe(micros: micros) }
+        second.observe(micros: 400_000_000)
+        let text = NodeFigure.text(LatencyMetric.steps.figures(["cart": first + second]))
+        let lines = text.split(separator: "\n").map { $0.replacing("apus_step_duration_seconds", with: "s") }
+        let expected: [Substring] = [
+            "# TYPE s histogram", #"s_bucket{kind="cart",le="0.0001"} 1"#,
+            #"s_bucket{kind="cart",le="0.00025"} 2"#, #"s_bucket{kind="cart",le="0.5"} 2"#,
+            #"s_bucket{kind="cart",le="1"} 3"#, #"s_bucket{kind="cart",le="300"} 3"#,
+            #"s_bucket{kind="cart",le="+Inf"} 4"#, #"s_sum{kind="cart"} 401.000201"#,
+            #"s_count{kind="cart"} 4"#,
+        ]
+        #expect(lines.filter(expected.contains) == expected)
+    }
 }

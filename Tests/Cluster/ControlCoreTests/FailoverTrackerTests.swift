@@ -1,0 +1,104 @@
+import ApusIdentifiers
+import ControlCore
+import PlacementCore
+import Testing
+import TimeAndChance
+
+@Suite("The node that takes over reports a failover") struct FailoverTrackerTests {
+    private let first = NodeID(rawValue: 1)
+    private let second = NodeID(rawValue: 2)
+    private let partitions = [PartitionID(0), PartitionID(1)]
+    private var state = ClusterState()
+    private var index: UInt64 = 0
+    /// Of the second node.
+    private var tracker = FailoverTracker(me: NodeID(rawValue: 2))
+    private var isLinked = true
+
+    /// The first node owns two partitions, and the second one is in sync.
+    init() throws {
+        let ring = try #require(HashRing(partitionCount: 2, seed: (3, 4)))
+        let (one, two) = (registration(store: 1), registration(store: 2))
+        let constants = ClusterConstants(cluster: one.cluster, ring: ring, formats: one.formats)
+        run(.initialize(constants, ClusterSettings(), store: one.store, one.profile))
+        run(.confirm(try life(first)))
+        run(.register(two))
+        run(.confirm(try life(second)))
+        for id in partitions {
+            try promote(id, to: first, at: 0)
+            run(.addLearner(id, try partition(id).revision, try life(second).replica))
+            let entry = try partition(id)
+            run(.changeInSync(id, entry.epoch, entry.revision, .add(try life(second))))
+        }
+        tracker.heard(from: first, at: .seconds(10))
+    }
+
+    private func registration(store: UInt64, node: NodeID? = nil, last: UInt32 = 0) -> Registration {
+        Registration(
+            cluster: ClusterID(high: 1, low: 2), node: node, store: StoreID(high: 1, low: store),
+            lastIncarnation: Incarnation(rawValue: last),
+            profile: NodeProfile(meshAddress: "m", clientAddress: "c"),
+            formats: FormatVersions(journal: 1, map: 1))
+    }
+
+    private func life(_ node: NodeID) throws -> NodeLife { try #require(state.map?[node]).life }
+    private func partition(_ id: PartitionID) throws -> PartitionState { try #require(state.map?[id]) }
+
+    private mutating func run(_ command: Command, at seconds: Int = 0) {
+        index += 1
+        let entry = ClusterEntry(time: Timestamp(rawValue: index), commands: [command])
+        if case .refused(let refusal) = state.apply(entry, at: index).outcomes[0] {
+            Issue.record("\(refusal)")
+        }
+        guard let map = state.map else { return }
+        tracker.follow(map, isLinked: { [isLinked] _ in isLinked }, at: .seconds(seconds))
+    }
+
+    private mutating func promote(_ id: PartitionID, to node: NodeID, at seconds: Int) throws {
+        run(.promote(id, try partition(id).revision, to: try life(node)), at: seconds)
+    }
+
+    @Test(arguments: [true, false])
+    mutating func partitionsOfOneLostOwnerAreReportedTogether(isLinked: Bool) throws {
+        self.isLinked = isLinked
+        run(.nodeDown(first, try life(first).incarnation, .silent), at: 12)
+        for id in partitions { try promote(id, to: second, at: 13) }
+        tracker.served(partitions[0], at: .seconds(14))
+        #expect(tracker.takeFailovers(at: .seconds(14)).isEmpty)
+        tracker.served(partitions[1], at: .milliseconds(14_500))
+        let failovers = tracker.takeFailovers(at: .milliseconds(14_500))
+        #expect(failovers.map(\.cause) == [isLinked ? .unresponsive : .disconnected])
+        let failover = try #require(failovers.first)
+        #expect(failover.from == first && failover.partitions == partitions)
+        #expect(failover.detection == .seconds(2) && failover.duration == .milliseconds(4_500))
+        #expect(tracker.takeFailovers(at: .seconds(60)).isEmpty)
+    }
+
+    @Test mutating func aPartitionThatIsNotServedDelaysTheReportOnlyBriefly() throws {
+        run(.nodeDown(first, try life(first).incarnation, .silent), at: 12)
+        try promote(partitions[0], to: second, at: 13)
+        tracker.served(partitions[0], at: .seconds(13))
+        #expect(tracker.takeFailovers(at: .seconds(14)).map(\.partitions) == [[partitions[0]]])
+    }
+
+    @Test mutating func aRestartIsMeasuredFromTheLastContactWithTheOldProcess() throws {
+        tracker.disconnected(from: first)
+        tracker.heard(from: first, at: .seconds(11))
+        let last = try life(first).incarnation.rawValue
+        run(.register(registration(store: 1, node: first, last: last)), at: 11)
+        for id in partitions {
+            try promote(id, to: second, at: 12)
+            tracker.served(id, at: .seconds(12))
+        }
+        let failovers = tracker.takeFailovers(at: .seconds(12))
+        #expect(failovers.map(\.cause) == [.restarted] && failovers.map(\.duration) == [.seconds(2)])
+    }
+
+    @Test mutating func aHandoverIsNotAFailover() throws {
+        for id in partitions {
+            try promote(id, to: second, at: 11)
+            tracker.served(id, at: .seconds(11))
+        }
+        run(.nodeDown(first, try life(first).incarnation, .reported), at: 12)
+        #expect(tracker.takeFailovers(at: .seconds(60)).isEmpty)
+    }
+}

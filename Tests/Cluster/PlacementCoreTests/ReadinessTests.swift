@@ -1,0 +1,59 @@
+import ApusIdentifiers
+import PlacementCore
+import Testing
+
+@Suite("A node is ready when the next one can stop")
+struct ReadinessTests {
+    private let first = NodeID(rawValue: 1)
+    private let second = NodeID(rawValue: 2)
+
+    private func restart(_ node: NodeID, in fleet: inout Fleet) throws -> NodeLife {
+        let before = try #require(fleet.map[node])
+        let registration = ControlPlane.registration(
+            node: node.rawValue, store: Int(before.store.low), last: before.incarnation.rawValue)
+        fleet.run([.register(registration)])
+        let life = try #require(fleet.map[node]).life
+        #expect(!fleet.map.hasCaughtUp(life), "the node is still joining")
+        fleet.run([.confirm(life)])
+        #expect(!fleet.map.hasCaughtUp(before.life), "a map must show the current process")
+        return life
+    }
+
+    @Test(arguments: [2, 3])
+    func aNodeThatLeftTheInSyncSetsIsReadyAfterItHasCaughtUp(replicas: Int) throws {
+        var fleet = Fleet(nodes: 3, partitions: 12, replicationFactor: replicas)
+        fleet.down(first)
+        fleet.hints.awaited = [first]
+        fleet.settle()
+        fleet.hints.awaited = []
+        let life = try restart(first, in: &fleet)
+        #expect(!fleet.map.hasCaughtUp(life))
+        fleet.settle()
+        #expect(fleet.map.hasCaughtUp(life))
+        #expect(!fleet.map.partitions.contains(where: fleet.map.isAtRisk))
+    }
+
+    @Test func aNodeIsNotReadyBeforeThePlannerHasReassignedItsReplicas() throws {
+        var fleet = Fleet(nodes: 3, partitions: 12, replicationFactor: 3)
+        fleet.down(first)
+        fleet.settle()
+        let life = try restart(first, in: &fleet)
+        #expect(!fleet.map.hasCaughtUp(life))
+    }
+
+    @Test func aNodeThatStaysDownDoesNotKeepAnotherFromBecomingReady() throws {
+        var fleet = Fleet(nodes: 3, partitions: 12, replicationFactor: 3)
+        fleet.down(second)
+        fleet.settle()
+        let life = try restart(first, in: &fleet)
+        fleet.settle()
+        #expect(fleet.map.partitions.allSatisfy(fleet.map.isAtRisk))
+        #expect(fleet.map.hasCaughtUp(life))
+    }
+
+    @Test func aNodeWithoutReplicasIsReadyAtOnce() throws {
+        var fleet = Fleet(nodes: 3, partitions: 12)
+        let node = fleet.join(weight: 0)
+        #expect(fleet.map.hasCaughtUp(try #require(fleet.map[node]).life))
+    }
+}
