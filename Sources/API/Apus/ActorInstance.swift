@@ -43,6 +43,9 @@ package protocol ActorInstance: AnyObject, Sendable {
 package protocol ActorKindDefinition: Sendable {
     var name: String { get }
     var options: ActorOptions { get }
+    var retention: RetentionPolicy { get }
+    /// The shortest period of `retention`; nil if the kind keeps its actors.
+    var shortestRetention: Duration? { get }
     var actions: [String] { get }
     /// The actions that await.
     var asyncActions: Set<String> { get }
@@ -101,6 +104,7 @@ package enum RegistryReader {
             let kind = kind(definition, named: label)
             guard returnsNothingOrCodable(definition) else { throw RunOutputUnfit(kind: label) }
             try checkDeadLetters(of: kind)
+            try kind.retention.validate(kind: label)
             try AuthorizeUnfit.check(definition, kind: label)
             if let event = kind.events.first(where: { $0.hasPrefix("@") }) {
                 throw EventNameReserved(kind: kind.name, event: event)
@@ -171,6 +175,8 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let name: String
     let definition: Definition
     let options: ActorOptions
+    let retention: RetentionPolicy
+    let shortestRetention: Duration?
     let migrations: [SQL]
     let stateLayout = ValueLayout.of(Definition.State.self)
     let performers: [String: Performer]
@@ -187,7 +193,12 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     init(name: String, definition: Definition) {
         self.name = name
         self.definition = definition
-        options = definition.options
+        retention = definition.retention
+        shortestRetention = retention.shortestPeriod
+        var options = definition.options
+        // Only a hibernated actor can expire.
+        options.idle = min(options.idle, shortestRetention ?? options.idle)
+        self.options = options
         migrations = definition.migrations
         var performers: [String: Performer] = [:]
         var asyncPerformers: [String: AsyncPerformer] = [:]

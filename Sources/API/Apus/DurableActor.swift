@@ -40,6 +40,9 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// The limits and timeouts of this kind.
     var options: ActorOptions { get }
 
+    /// How long finished runs and idle actors are kept. By default, they are kept forever.
+    var retention: RetentionPolicy { get }
+
     /// The SQL statements that create and update the actor's database schema.
     ///
     /// Each actor applies each entry once, in order, when it first wakes with that entry. Append new entries,
@@ -115,6 +118,7 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
 
 extension DurableActor {
     public var options: ActorOptions { ActorOptions() }
+    public var retention: RetentionPolicy { .forever }
     public var migrations: [SQL] { [] }
     public func onCreate(_ turn: inout Turn<Self>, input: Input?) throws {}
     public func onWake(_ turn: inout Turn<Self>) throws {}

@@ -117,6 +117,12 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
 
     /// Destroys the actor when the turn commits. This deletes its data and frees its key.
     public mutating func destroy() { effects.destroys = true }
+
+    /// Exempts this actor from its kind's ``RetentionPolicy``. It can still be destroyed explicitly.
+    public mutating func keep() { effects.isKept = true }
+
+    /// Ends the exemption that ``keep()`` has set.
+    public mutating func unkeep() { effects.isKept = false }
 }
 
 /// The read-only view of an actor that a query receives.
@@ -165,10 +171,12 @@ package struct TurnEffects: Sendable {
     package var schedules: [ScheduleChange] = []
     package var streams: [StreamChange] = []
     package var destroys = false
+    /// Whether the actor is exempt from retention from now on; nil if that is unchanged.
+    package var isKept: Bool?
     package init() {}
 
     package var isEmpty: Bool {
         state == nil && broadcasts.isEmpty && messages.isEmpty && posts.isEmpty && schedules.isEmpty
-            && streams.isEmpty && !destroys
+            && streams.isEmpty && !destroys && isKept == nil
     }
 }

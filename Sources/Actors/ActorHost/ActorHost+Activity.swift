@@ -51,11 +51,11 @@ extension Shard {
         let busy = actors.first { !$0.isAtRest }
         activity.busiest = busy.map { "\($0.address)" }
         activity.next = timers.next()
-        let isDue = activity.next.map { $0 <= time.clock.reading().wall.rawValue } ?? false
+        let isDue = min(activity.next ?? .max, partitions.sweeps.due) <= time.clock.reading().wall.rawValue
         let isStarting = partitions.startsLeft.load(ordering: .relaxed) > 0
         activity.isBusy =
             busy != nil || isDue || isStarting || partitions.hasUnprocessedWork
-            || partitions.values.contains(where: \.dispatcher.isBusy)
+            || partitions.values.contains { $0.dispatcher.isBusy || $0.sweeper.isStepping }
         activity.effect = actors.lazy.flatMap(\.run.runningSteps).first?
             .describe(isTurn: false)
         activity.attempts = actors.reduce(0) { $0 + $1.run.attempts }

@@ -93,6 +93,7 @@ extension ActorHost {
                 total.quarantines
             ),
             ("apus_actors_created_total", "Actors created.", total.creations),
+            ("apus_actors_expired_total", "Actors deleted by a retention policy.", total.expirations),
             ("apus_actor_wakes_total", "Actors loaded into memory.", total.wakes),
             ("apus_actor_hibernations_total", "Actors unloaded from memory.", total.hibernations),
             ("apus_schedule_firings_total", "Scheduled actions started.", total.firings),

@@ -334,6 +334,7 @@ extension HostCounters {
         requests += other.requests
         wakes += other.wakes
         creations += other.creations
+        expirations += other.expirations
         hibernations += other.hibernations
         firings += other.firings
         steps += other.steps

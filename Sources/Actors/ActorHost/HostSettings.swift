@@ -75,6 +75,7 @@ struct HostCounters: Sendable {
     var requests: UInt64 = 0
     var wakes: UInt64 = 0
     var creations: UInt64 = 0
+    var expirations: UInt64 = 0
     var hibernations: UInt64 = 0
     /// Actions that came by a schedule.
     var firings: UInt64 = 0

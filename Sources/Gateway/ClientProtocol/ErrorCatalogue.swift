@@ -198,6 +198,10 @@ extension ActorError.Code {
     public static let nodeOverloaded = Self(
         "node.overloaded", 429, retry: .after(seconds: 1),
         "Retry with backoff. If the error persists, check the metrics and add capacity.")
+    /// The node's free disk space is below its reserve, and the request would add data. Nothing was changed.
+    public static let nodeLowOnDisk = Self(
+        "node.low_on_disk", 507, retry: .later,
+        "Delete actors with `apus actors delete`, or add disk space. Then retry.")
     /// The node is shutting down.
     public static let nodeStopping = Self(
         "node.stopping", 503, retry: .after(seconds: 1), "Retry on another node, or after the restart.")

@@ -28,6 +28,10 @@ public struct Steering: Hashable, Sendable {
         case restart(input: Payload? = nil)
         /// Ends one of the actor's schedules.
         case unschedule(name: String)
+        /// Exempts the actor from its kind's retention policy.
+        case keep
+        /// Ends the exemption that `keep` has set.
+        case unkeep
         /// Starts the next attempt of every step that waits for a retry, without the remaining delay.
         case retryNow
         /// Deletes a message that the run has not taken.
@@ -79,14 +83,14 @@ extension Steering {
         case .restart: ActorFilter.going + ["failed", "stalled", "paused", "cancelled"]
         case .retryNow: ["retrying"]
         case .redeliver: ActorFilter.going + ["paused"]
-        case .park, .unschedule, .cancelMessage, .readImage, .restore: []
+        case .park, .keep, .unkeep, .unschedule, .cancelMessage, .readImage, .restore: []
         }
     }
 
     /// The names of the commands that have a path of their own.
     public static let names = [
-        "cancel", "cancel-message", "park", "pause", "recover", "redeliver", "release", "restart", "resume",
-        "retry", "rewind", "unschedule",
+        "cancel", "cancel-message", "keep", "park", "pause", "recover", "redeliver", "release", "restart",
+        "resume", "retry", "rewind", "unkeep", "unschedule",
     ]
 
     /// The command's name in paths and documents.
@@ -95,6 +99,8 @@ extension Steering {
         case .recover: "recover"
         case .park: "park"
         case .release: "release"
+        case .keep: "keep"
+        case .unkeep: "unkeep"
         case .pause: "pause"
         case .resume: "resume"
         case .cancel: "cancel"
@@ -156,6 +162,8 @@ extension Steering {
         case "recover": command = .recover
         case "park": command = .park(reason: texts["reason"] ?? "")
         case "release": command = .release
+        case "keep": command = .keep
+        case "unkeep": command = .unkeep
         case "pause": command = .pause(reason: texts["reason"] ?? "")
         case "resume": command = .resume
         case "cancel": command = .cancel(undoing: flags["rollback"] ?? false)

@@ -1,4 +1,5 @@
 import ApusIdentifiers
+import ByteCoding
 import DurableFiles
 import Foundation
 import SQLiteDriver
@@ -79,6 +80,9 @@ package struct RestoredTables {
         do {
             let connection = try Connection(path: path, create: false)
             try connection.execute("UPDATE meta SET appliedEpoch = 0")
+            // Retention periods start again, or an old backup would expire as soon as it is restored.
+            let (owner, space) = (ActorID.partition.rawValue, ItemSpace.retention.rawValue)
+            try connection.execute("DELETE FROM item WHERE actor = \(owner) AND space = \(space)")
             _ = try connection.checkpoint()
         } catch { throw StoreError(error, what: path, path: path) }
         for suffix in ["-wal", "-shm"] { try DurableFile.remove(path + suffix) }

@@ -77,7 +77,7 @@ struct RecordAdmission {
     /// Whether the operation deletes from an item space that the actor cannot have used.
     private func isRedundant(_ operation: TurnOperation) -> Bool {
         switch operation {
-        case .deleteRange(.stream, _, _): version < .v3
+        case .deleteRange(let space, _, _) where space.rawValue > ItemSpace.schedule.rawValue: version < .v3
         case .delete(let space, _), .deleteRange(let space, _, _):
             [.page, .stateEdit, .schedule].contains(space) && !allows(.storage)
         default: false

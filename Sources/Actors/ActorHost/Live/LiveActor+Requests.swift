@@ -13,7 +13,11 @@ extension LiveActor {
         // Activating the actor has started a migration that spans several records.
         if turn != nil { return slot.queue.block(request) }
         touch()
+        parts.retention.noteUse(self)
         if answerIfKnown(request) { return }
+        do { try DiskAdmission(shard: shard).check(request, to: kind) } catch {
+            return request.reply(.failure(error))
+        }
         if let refusal = lifecycle.rejection, request.request.operation.traits.needsCode {
             return refuseParked(request, refusal)
         }
@@ -45,6 +49,7 @@ extension LiveActor {
 
     /// Answers a request to create an actor that already exists.
     func answerCreation(_ request: ShardRequest, mustBeNew: Bool) throws {
+        parts.retention.noteUse(self)
         let running = parts.actions.runningRequest(withKeyOf: request.request)
         if try parts.deduplication.checkKey(of: request.request, running: running, self) == .reused {
             return answerRead(request, with: .failure(.idempotencyKeyReused))

@@ -156,6 +156,7 @@ final class Inbox {
             actor = try log.actors.create(address, input: nil, for: message.operation, replacing: tombstone)
         }
         guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
+        actor.parts.retention.noteUse(actor)
         switch message.content {
         case .send(let queue, let body, let delivery):
             actor.run.note(caller: message.sender)

@@ -44,6 +44,7 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var streamReaders = StreamReaders(self)
     private(set) lazy var observers = Observers(self)
     private(set) lazy var handover = Handover(self)
+    private(set) lazy var sweeper = Sweeper(self)
 
     /// The end of the log before the epoch, or the position at which a cancelled handover stopped.
     private var start: LogPosition
@@ -193,6 +194,7 @@ final class OwnedPartition: @unchecked Sendable {
             shard.partitions.startsLeft.subtract(1, ordering: .relaxed)
         }
         scheduleWakes()
+        sweeper.start()
         calls.resume()
         shard.partitions.onServing(id)
         dispatcher.resume()

@@ -16,6 +16,8 @@ final class PartitionTable {
     let startsLeft = Atomic<Int>(0)
     var onServing: (PartitionID) -> Void = { _ in }
     var failedReads = RareLine(every: .seconds(10))
+    var diskRejections = RareLine(every: .seconds(60))
+    let sweeps = SweepTimers()
 
     subscript(id: PartitionID) -> OwnedPartition? { byID[id] }
     var values: some Collection<OwnedPartition> { byID.values }

@@ -8,6 +8,7 @@ final class ActorParts {
     let events = EventPart()
     let schedules = SchedulePart()
     let streams = StreamPart()
+    let retention = RetentionPart()
     let queues: QueuePart
     let actions: ActionPart
     let streaming: StreamingPart
@@ -37,6 +38,7 @@ final class ActorParts {
         try visit(streaming)
         try visit(database)
         try visit(streams)
+        try visit(retention)
     }
 
     func restore(_ host: any PartHost) throws {

@@ -31,6 +31,7 @@ struct Deactivation: ActorProcedure {
 
     /// Records what the run waits for, so that a restart neither wakes it early nor counts a crash.
     func settle() {
+        parts.retention.settle(lastActivity: Timestamp(rawValue: actor.lastActivity), actor)
         guard !actor.isParked else { return actor.record([]) {} }
         if !actor.hasRunEnded {
             actor.describeRun()
@@ -149,6 +150,19 @@ struct Deactivation: ActorProcedure {
     }
 
     // MARK: Destruction
+
+    /// Destroys an actor that was loaded because its retention period has ended, unless it is in use again.
+    func expire() {
+        guard actor.lifecycle.isActive, !actor.isParked, parts.retention.lastUse == nil,
+            !actor.slot.queue.isInUse, (try? parts.retention.isKept(actor)) == false
+        else { return }
+        let turn = actor.turns.performHook("onDestroy") {
+            try actor.instance.destroy(now: actor.now, caller: nil)
+        }
+        // If the hook has failed, the next attempt follows after another period.
+        guard let turn else { return parts.retention.noteUse(actor) }
+        actor.record(turn) { shard.counters.expirations += 1 }
+    }
 
     /// Replaces the actor with a tombstone, or deletes it if it has no stored responses.
     /// - Parameter extra: the response to the destroying request, and messages that leave with it.

@@ -38,6 +38,7 @@ struct ManagementCommand {
         if actor.answerIfKnown(request) { return }
         do {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
+            actor.parts.retention.noteUse(actor)
             guard let detail = try dispatch() else { return }
             let outcome = SteeringOutcome(changed: false, detail: detail)
             actor.answerRead(request, with: .success(.output(outcome.document)))
@@ -75,6 +76,8 @@ struct ManagementCommand {
             actor.refuseParked(request, .parked(actor.address, parking))
         case .park: return park()
         case .release: return try release()
+        case .keep: return try setKept(true)
+        case .unkeep: return try setKept(false)
         case .readImage(let piece): return try ImageRestore(actor: actor).readImage(piece)
         case .restore(let piece, let source):
             try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: confirm)
@@ -117,6 +120,17 @@ struct ManagementCommand {
         let change =
             confirm(details.joined(separator: "; ")) + RunChange(operations: recovery?.operations ?? [])
         if actor.isParked { unpark(with: change) } else { actor.run.recordAndReplay(change) }
+        return nil
+    }
+
+    private func setKept(_ isKept: Bool) throws -> String? {
+        let retention = actor.parts.retention
+        try retention.requireFormat(actor)
+        guard try retention.isKept(actor) != isKept else {
+            return isKept ? "the actor is already kept" : "the actor is not kept"
+        }
+        let detail = isKept ? "the actor is kept indefinitely" : "the retention policy applies again"
+        actor.record(RunChange(operations: [retention.setKept(isKept, actor)]) + confirm(detail))
         return nil
     }
 

@@ -100,6 +100,7 @@ extension Shard {
         case .none(let tombstone):
             if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
             guard creates else { throw ActorError.notFound(address) }
+            try DiskAdmission(shard: self).checkCreation(by: request)
             actor = try log.actors.create(
                 address, input: nil, for: request.request.operation, replacing: tombstone)
         }
@@ -119,6 +120,7 @@ extension Shard {
             try found.answerCreation(request, mustBeNew: mustBeNew)
         case .none(let tombstone):
             if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
+            try DiskAdmission(shard: self).checkCreation(by: request)
             let made = try log.actors.create(
                 address, input: input?.bytes, by: request.request, for: request.request.operation,
                 replacing: tombstone)

@@ -9,6 +9,7 @@ import WorkflowCore
 extension Shard {
     func steer(_ request: ShardRequest, _ log: OwnedPartition, _ steering: Steering) throws {
         let address = request.request.target
+        try DiskAdmission(shard: self).check(request, to: kind(address))
         // In memory, or about to leave it, which `handle` waits for.
         if let actor = log.actors[address] { return steer(actor, steering, request) }
         let kind = try kind(address)

@@ -103,6 +103,7 @@ final class Shard: @unchecked Sendable {
         if partitions.hasUnprocessedWork { partitions.handle([], on: self) }
         if upgradeWaitlist.awaited != nil { checkUpgradeWaitlist() }
         fireTimers()
+        if partitions.sweeps.due <= reading.wall.rawValue { partitions.sweeps.fire(on: self) }
     }
 
     private func flush() {
@@ -122,9 +123,8 @@ final class Shard: @unchecked Sendable {
 
     /// How long the thread may wait for work, in microseconds.
     private func deadline() -> UInt64? {
-        guard time.clock.isReal, let next = upgradeWaitlist.wakeTime(timers.next(), reading) else {
-            return nil
-        }
+        let next = min(upgradeWaitlist.wakeTime(timers.next(), reading) ?? .max, partitions.sweeps.due)
+        guard time.clock.isReal, next < .max else { return nil }
         return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
     }
 

@@ -198,6 +198,7 @@ final class ActorDirectory {
         actor.lifecycle.finishUnloading()
         vacateSlot(of: actor)
         log.observers.noteChange(of: actor.address)
+        log.sweeper.review(actor)
         shard.counters.hibernations += 1
         if shard.settings.steppedSeed == nil { shard.live.returnMemory(after: shard.counters.hibernations) }
     }

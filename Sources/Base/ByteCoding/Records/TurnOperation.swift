@@ -42,6 +42,8 @@ public enum ItemSpace: UInt8, CaseIterable, Sendable {
     case schedule = 13
     /// The headers and events of durable streams (`StreamHeader`).
     case stream = 14
+    /// An actor's last use and its exemption from retention, and the partition's policies (`RetentionItem`).
+    case retention = 18
 
     /// Whether its items belong to the partition itself (`TurnOperation.ofPartition`), not to an actor.
     public var isOfPartition: Bool { self == .outbox || self == .inbox || self == .call }
