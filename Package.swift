@@ -14,6 +14,7 @@ let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-col
 let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
 let httpTypes: Target.Dependency = .product(name: "HTTPTypes", package: "swift-http-types")
 let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "async-http-client")
+let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
 
 // MARK: The floors
 
@@ -203,7 +204,7 @@ let package = Package(
             [
                 "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "ScheduleCore", "StreamCore",
                 "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CApusAllocator",
-                "CApusGuests", "ReplyChannels",
+                "CApusGuests", "ReplyChannels", "ApusTracing",
                 "TimeZones", deque, heap, logging,
             ]),
 
@@ -269,6 +270,7 @@ let package = Package(
                 "SQLValues", "DeclaredTypes", "WorkflowCore", "ScheduleCore", "StreamCore", "AccessCore",
                 "ClientProtocol", httpTypes,
             ]),
+        authoring("ApusTracing", ["AccessCore", "ClientProtocol", tracing]),
         authoring("ApusModels", ["Apus", "ClientProtocol", "DeclaredTypes"]),
         authoring("ApusModelWire", ["Apus", "ApusEventStream", "ApusModels"]),
         client(

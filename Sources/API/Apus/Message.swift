@@ -19,7 +19,7 @@ public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     /// - Parameter record: of the operation that took it.
     init(_ taken: TakenMessage, node: WorkflowCore.Node, index: Int, _ record: RecordReader) throws {
         body = try record.read(Body.self, from: taken.body)
-        sender = try taken.sender.map(RequestContext.decode)
+        sender = try taken.sender.map(RequestOrigin.decode)?.client
         self.taken = taken
         self.node = node
         self.index = index

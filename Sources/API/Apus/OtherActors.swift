@@ -82,6 +82,8 @@ package struct OutgoingPost: Sendable {
     package var delay: Duration
     /// Apart from the delay, which is exact above.
     package var options: MessageOptions
+    /// The trace of the turn that sends it.
+    package var trace: TraceContext?
 
     init<Queues: Declarations, Body, Reply>(
         _ body: Body, to queue: KeyPath<Queues, QueueOf<Body, Reply>>, of target: ActorAddress,

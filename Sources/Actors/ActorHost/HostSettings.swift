@@ -1,3 +1,4 @@
+import ApusTracing
 import ClientProtocol
 
 /// The limits of a host.
@@ -46,6 +47,8 @@ public struct HostSettings: Sendable {
     package var rehearsal: (@Sendable (_ misfit: String?) -> Void)?
     /// For tests: called in each attempt of a step before its effect, which does not happen if this throws.
     package var beforeEffect: (@Sendable () async throws -> Void)?
+    /// The tracer that was installed when the settings were created; nil if there is none.
+    package var tracer = TraceSpan.installedTracer
     /// Receives the duration of each step attempt and each sampled commit, on the shard's thread.
     package var latencyObserver: LatencyMetric.Observer?
     /// For tests: the rules that the host keeps.

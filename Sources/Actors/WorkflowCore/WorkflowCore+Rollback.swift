@@ -106,6 +106,11 @@ extension WorkflowCore {
         }
     }
 
+    /// The scope or operation that directly contains a node; nil for the root.
+    public func parent(of node: Node) -> Node? {
+        node.index > 0 && holds(node) ? self.node(items[Int(node.index)].parent) : nil
+    }
+
     /// Whether a node is a scope itself or is nested in it.
     public func contains(_ node: Node, in scope: Node) -> Bool { isUnder(node.index, scope.index) }
 

@@ -143,7 +143,8 @@ extension ActorRequest {
     /// The request without the parts that nodes of that format version cannot decode.
     func readable(at version: FormatVersion) -> ActorRequest {
         var request = self
-        if version < .v3 { (request.caller, request.context, request.stream) = (nil, nil, nil) }
+        guard version < .v3 else { return request }
+        (request.caller, request.context, request.actorTrace, request.stream) = (nil, nil, nil, nil)
         return request
     }
 }

@@ -42,7 +42,7 @@ package struct PeerCall: Sendable {
 
     private var neededVersion: UInt8 {
         switch body {
-        case .request(let request): request.context == nil && stream == nil ? 1 : 2
+        case .request(let request): request.context == nil && request.trace == nil && stream == nil ? 1 : 2
         case .credit: 2
         case .abandon, .list, .subscribe, .unsubscribe: 1
         }
@@ -57,7 +57,7 @@ package struct PeerCall: Sendable {
             writer.byte(1)
             writer.request(request)
             guard neededVersion > 1 else { break }
-            writer.optional(request.context) { $0.blob($1.encoded()) }
+            writer.optional(request.encodedOrigin) { $0.blob($1) }
             writer.optional(stream) { $0.streamStart($1) }
         case .abandon: writer.byte(2)
         case .list(let kind, let after, let limit):
@@ -86,9 +86,11 @@ package struct PeerCall: Sendable {
         case 1:
             var request = try reader.request()
             if version > 1 {
-                request.context = try reader.optional { reader throws(WireError) in
-                    try RequestContext.decode(try reader.blob())
+                let origin = try reader.optional { reader throws(WireError) in
+                    try RequestOrigin.decode(try reader.blob())
                 }
+                request.context = origin?.client
+                if request.context == nil { request.actorTrace = origin?.trace }
                 stream = try reader.optional { reader throws(WireError) in try reader.streamStart() }
             }
             body = .request(request)

@@ -72,6 +72,11 @@ public struct ActorRequest: Sendable {
     public var caller: String?
     /// The origin of the request, which the actor's code sees; nil if no client sent it.
     public var context: RequestContext?
+    /// The trace of a request that an actor sent. A client's trace is part of `context`.
+    package var actorTrace: TraceContext?
+    package var trace: TraceContext? { context?.trace ?? actorTrace }
+    /// The context or the trace, as it is stored with a message or sent to another node.
+    package var encodedOrigin: [UInt8]? { RequestOrigin(client: context, trace: trace).encoded() }
     /// Receives the values of a streamed reply; nil if the client can receive only one value.
     public var stream: (any ReplyStream)?
 

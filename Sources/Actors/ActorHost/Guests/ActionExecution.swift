@@ -1,5 +1,6 @@
 import Apus
 import ApusIdentifiers
+import ApusTracing
 import ByteCoding
 import ClientProtocol
 import Logging
@@ -25,9 +26,16 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
         let run = LiveActor.runName(actor.shard.store.identity, actor.address, actor.id)
         idempotencyKey = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))
         let instance = actor.instance
+        let span = TraceSpan.start(
+            "execute \(actor.address.kind).\(action.name)", tracer: actor.settings.tracer,
+            parent: action.requests[0].request.trace
+        ) { $0.identify(actor.address) }
+        action.span = span
         task = Task(executorPreference: self) { [self] in
             let result: Result<[UInt8], any Error>
-            do { result = .success(try await execute(input, instance)) } catch { result = .failure(error) }
+            do { result = .success(try await span.enclosing { try await execute(input, instance) }) } catch {
+                result = .failure(error)
+            }
             actor.shard.executor.perform {
                 actor.whenFree { self.owner.finish(action, result, actor) }
             }
@@ -105,9 +113,10 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
             // A stream has no deadline, so each of its calls gets the full timeout.
             let limit = action.stream == nil ? action.deadline : actor.now + actor.kind.options.actionTimeout
             let (now, deadline) = (actor.now.rawValue, limit.rawValue)
-            let request = ActorRequest(
+            var request = ActorRequest(
                 target: outgoing.target, operation: .action(outgoing.action, input: Payload(outgoing.input)),
                 timeLeftMillis: deadline > now ? (deadline - now) / 1_000 : 0)
+            request.actorTrace = action.trace
             let executor = actor.shard.executor
             actor.shard.ask(request) { result in executor.perform { call.resume(result.mapError { $0 }) } }
         }

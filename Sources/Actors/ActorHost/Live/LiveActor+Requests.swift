@@ -100,7 +100,7 @@ extension LiveActor {
     ) throws(ActorError) {
         touch()
         do {
-            let (reply, turn) = try turns.perform(.action(action)) {
+            let (reply, turn) = try turns.perform(.action(action), in: message.trace) {
                 try parts.actions.call(action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
             }
             let operations = [log.inbox.note(place), log.outbox.answer(message, at: place, .success(reply))]

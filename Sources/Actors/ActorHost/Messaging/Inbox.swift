@@ -70,6 +70,7 @@ final class Inbox {
                         return done(.unavailable)
                     }
                     shard.counters.messagesReceived += 1
+                    if batch.flow == .request { log.countRequest(to: batch.messages[index].target) }
                 case .held: isHeld = true
                 case .failed: return done(.unavailable)
                 case .busy(let actor): return actor.whenGone { log.inbox.receive(batch, done) }
@@ -160,7 +161,8 @@ final class Inbox {
         switch message.content {
         case .send(let queue, let body, let delivery):
             actor.run.note(caller: message.sender)
-            return try actor.parts.queues.receive(body, to: queue, delivery, position: { note(place) }, actor)
+            return try actor.parts.queues.receive(
+                body, to: queue, delivery, in: message.trace, position: { note(place) }, actor)
                 ? .performed : hold(message, place)
         case .call(let action, let input):
             if actor.isParked {

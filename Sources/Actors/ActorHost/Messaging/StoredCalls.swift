@@ -69,9 +69,11 @@ final class StoredCalls {
             operation = .request(
                 queue: queue, body: Payload(input), timeoutMillis: nil, options: MessageOptions())
         }
-        let request = ActorRequest(
+        var request = ActorRequest(
             target: message.target, operation: operation,
             identity: .key("\(RequestIdentityID.callKeyPrefix)\(place.source.rawValue) \(place.number)"))
+        request.actorTrace = message.trace
+        let isSteered = child != nil && operation.isSteering
         // The input of a wait for a run is its optional timeout.
         let isWait = action == ActorRequest.Operation.awaitRunAction
         let limit = isWait ? UInt64(String(decoding: input, as: UTF8.self)) : nil
@@ -81,7 +83,6 @@ final class StoredCalls {
             deadline: limit.map { ShardRequest.deadline(in: $0, from: shard.reading.monotonic) },
             isKeptCall: true
         ) { result in
-            let isSteered = child != nil && request.operation.isSteering
             let result = isSteered ? result.map { _ in Self.childStarted } : result
             place.log.shard.executor.perform { place.log.calls.end(message, place, result) }
         }

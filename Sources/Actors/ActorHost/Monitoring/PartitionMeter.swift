@@ -1,4 +1,5 @@
 import ApusIdentifiers
+import TimeAndChance
 
 /// Measures the load and the commit latency of a partition. Times are microseconds of the monotonic clock.
 struct PartitionMeter {
@@ -16,5 +17,13 @@ struct PartitionMeter {
         guard let (timed, since) = sample, timed <= position else { return nil }
         sample = nil
         return now - min(now, since)
+    }
+}
+
+extension OwnedPartition {
+    /// Counts a request or a message. One that has to wake its actor counts only for the partition.
+    func countRequest(to address: ActorAddress) {
+        meter.load.countRequest(at: shard.reading.monotonic)
+        actors.slot(at: address)?.load.countRequest(at: shard.reading.monotonic)
     }
 }

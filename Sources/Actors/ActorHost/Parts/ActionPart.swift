@@ -53,7 +53,7 @@ final class ActionPart: ActorPart, ActionOwner {
         _ host: any TurnHost, _ body: () throws -> (ActorReply, TurnEffects?)
     ) {
         do {
-            let (reply, turn) = try host.turns.perform(place, body)
+            let (reply, turn) = try host.turns.perform(place, in: request.request.trace, body)
             if turn.isQuery { return host.answerRead(request, with: .success(reply)) }
             deduplication.respond(to: request, with: .success(reply), recording: turn, host)
         } catch {
@@ -187,7 +187,8 @@ final class ActionPart: ActorPart, ActionOwner {
             return host.whenCommitted { resume(.success(.recorded(value))) }
         }
         do {
-            let (value, turn) = try host.turns.perform(.turn(name ?? "of the action \"\(action.name)\"")) {
+            let place = name.map(TurnPlace.turn) ?? .ofAction(action.name)
+            let (value, turn) = try host.turns.perform(place, in: action.trace) {
                 try body(host.now)
             }
             var extra: [TurnOperation] = []
@@ -210,7 +211,7 @@ final class ActionPart: ActorPart, ActionOwner {
     ) {
         guard !action.isOver else { return resume(.failure(CancellationError())) }
         host.touch()
-        let rows = Result { try host.turns.rows(sql, in: .turn("of the action \"\(action.name)\"")) }
+        let rows = Result { try host.turns.rows(sql, in: .ofAction(action.name)) }
         host.whenCommitted { resume(rows) }
     }
 

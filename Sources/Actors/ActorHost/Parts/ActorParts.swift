@@ -9,6 +9,7 @@ final class ActorParts {
     let schedules = SchedulePart()
     let streams = StreamPart()
     let retention = RetentionPart()
+    let traces = TracePart()
     let queues: QueuePart
     let actions: ActionPart
     let streaming: StreamingPart
@@ -38,6 +39,7 @@ final class ActorParts {
         try visit(streaming)
         try visit(database)
         try visit(streams)
+        try visit(traces)
         try visit(retention)
     }
 

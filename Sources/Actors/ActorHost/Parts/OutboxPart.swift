@@ -1,3 +1,4 @@
+import AccessCore
 import Apus
 import ApusIdentifiers
 import ByteCoding
@@ -84,14 +85,23 @@ extension TurnHost {
         let delivery = MessageDelivery(
             delayMicros: UInt64(clamping: post.delay.wholeMicroseconds), priority: post.options.priority,
             deduplicationKey: post.options.deduplicationKey)
-        return message(.send(queue: post.queue, body: post.body, delivery), to: post.target)
+        return message(.send(queue: post.queue, body: post.body, delivery), to: post.target, in: post.trace)
     }
 
-    func message(_ content: ActorMessage.Content, to target: ActorAddress) -> ActorMessage {
+    func message(
+        _ content: ActorMessage.Content, to target: ActorAddress, in trace: TraceContext?
+    ) -> ActorMessage {
         // A new actor's identifier is the position of the record that creates it.
         let life = id == .partition ? ActorID(rawValue: logPosition.next.rawValue) : id
-        return ActorMessage(sender: address, target: target, life: life, content: content)
+        var message = ActorMessage(sender: address, target: target, life: life, content: content)
+        if let trace, admission.version >= .v3 { message.encodedTrace = trace.encodedItem() }
+        return message
     }
+}
+
+extension ActorMessage {
+    /// A trace context that cannot be decoded only interrupts the trace.
+    var trace: TraceContext? { encodedTrace.flatMap { try? TraceContext.decodeItem($0) } }
 }
 
 extension ActorError {

@@ -182,7 +182,7 @@ final class QueuePart: ActorPart {
         let outgoing = OutgoingMessage(
             queue: queue, body: body.bytes, rules: rules,
             delay: .milliseconds(Int64(clamping: options.delayMillis)), options: options,
-            sender: request.request.context?.encoded())
+            sender: request.request.encodedOrigin)
         let identity = request.request.identityInActor
         guard
             let message = enqueue(
@@ -205,7 +205,8 @@ final class QueuePart: ActorPart {
     /// - Parameter position: advances the partition's inbox; called only if the message is accepted.
     /// - Returns: false if the queue is full, in which case the message stays with its sender.
     func receive(
-        _ body: [UInt8], to queue: String, _ delivery: MessageDelivery, position: () -> TurnOperation,
+        _ body: [UInt8], to queue: String, _ delivery: MessageDelivery, in trace: TraceContext? = nil,
+        position: () -> TurnOperation,
         _ host: any QueueHost
     ) throws(ActorError) -> Bool {
         let options = MessageOptions(priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
@@ -221,7 +222,7 @@ final class QueuePart: ActorPart {
         let outgoing = OutgoingMessage(
             queue: queue, body: body, rules: rules,
             delay: .microseconds(Int64(clamping: delivery.delayMicros)),
-            options: options)
+            options: options, sender: RequestOrigin(trace: trace).encoded())
         guard let message = enqueue(outgoing, host) else {
             // Waiting helps only if a run is going to take messages.
             if host.hasRunEnded || host.isParked { throw .queueFull(queue, capacity: rules.capacity) }

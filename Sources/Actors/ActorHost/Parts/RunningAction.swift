@@ -1,4 +1,5 @@
 import Apus
+import ApusTracing
 import ClientProtocol
 import MailboxCore
 import TimeAndChance
@@ -37,6 +38,8 @@ final class RunningAction: @unchecked Sendable {
     /// The first request, followed by its repetitions.
     var requests: [ShardRequest]
     var task: (any ActionTask)?
+    /// The span of its code.
+    var span: TraceSpan?
     /// Once the action is over, its code has no further effect.
     private(set) var isOver = false
     private var unnamedTurns: UInt64 = 0
@@ -58,6 +61,8 @@ final class RunningAction: @unchecked Sendable {
 
     /// Names the code in log messages.
     var subject: String { httpRequest == nil ? "action \(name)" : name }
+    /// The trace that its turns and calls continue.
+    var trace: TraceContext? { span?.trace }
     var hasTurns: Bool { unnamedTurns > 0 || !turnNames.isEmpty }
 
     /// Identifies the next turn; nil if the action has already used the name.
@@ -72,6 +77,7 @@ final class RunningAction: @unchecked Sendable {
     /// Ends the action and releases its task, which refers back to the action.
     func close(cancelling: Bool) {
         isOver = true
+        span.take()?.end(error: cancelling ? "cancelled" : nil)
         if cancelling { task?.cancel() }
         task = nil
     }

@@ -4,6 +4,8 @@ import MailboxCore
 enum TurnPlace {
     case turn(String)
     case action(String)
+    /// An unnamed turn of an asynchronous action.
+    case ofAction(String)
     case hook(String)
     /// The commit turn of the named step.
     case commit(String)
@@ -16,6 +18,7 @@ enum TurnPlace {
         switch self {
         case .turn(let name): "the turn \"\(name)\""
         case .action(let name): "the action \"\(name)\""
+        case .ofAction(let name): "a turn of the action \"\(name)\""
         case .hook(let name): name
         case .commit(let step): "the commit turn of the step \"\(step)\""
         case .state: "the state decoder"

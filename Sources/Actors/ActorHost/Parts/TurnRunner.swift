@@ -36,17 +36,19 @@ struct TurnRunner {
     ///
     /// If the code throws or a part rejects an effect, the state and the database are rolled back.
     /// - Parameters:
+    ///   - trace: the trace of the operation that causes the turn.
     ///   - others: the bytes that the caller adds to the record, besides the returned value.
     ///   - body: returns no effects if it only read.
     func perform<Value>(
-        _ place: TurnPlace, others: Int = 0, _ body: () throws -> (Value, TurnEffects?)
+        _ place: TurnPlace, in trace: TraceContext? = nil, others: Int = 0,
+        _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
         let (database, before) = (parts.database.connection, host.instance.encodedState)
         var change: [UInt8]?
         do {
             database.begin(at: host.now)
             let (value, effects) = try host.enter(place) {
-                let result = try body()
+                let result = try parts.traces.perform(place, in: trace, host, body)
                 change = try database.end(isKept: result.1 != nil)
                 return result
             }
@@ -72,9 +74,10 @@ struct TurnRunner {
 
     /// Runs a lifecycle hook. No caller receives its error, so the error is logged and passed to `failed`.
     func performHook(
-        _ name: String, failed: (any Error) -> Void = { _ in }, _ body: () throws -> TurnEffects
+        _ name: String, in trace: TraceContext? = nil, failed: (any Error) -> Void = { _ in },
+        _ body: () throws -> TurnEffects
     ) -> RecordableTurn? {
-        do { return try perform(.hook(name)) { ((), try body()) }.turn } catch {
+        do { return try perform(.hook(name), in: trace) { ((), try body()) }.turn } catch {
             host.logger.error("\(name) of \(host.address) failed: \(error)")
             failed(error)
             return nil

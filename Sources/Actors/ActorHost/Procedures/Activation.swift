@@ -22,12 +22,12 @@ struct Activation: ActorProcedure {
     /// - Parameter tombstone: the remains of the previous actor at this address.
     func create(by request: ActorRequest?, replacing tombstone: Tombstone?) throws {
         let caller: ShardRequest? = if case .request(let request) = shard.caller { request } else { nil }
-        let (time, input) = (actor.now, run.input)
+        let (time, input, trace) = (actor.now, run.input, shard.caller?.trace)
         run.create(parent: caller?.parent, by: caller?.sender)
         let instance = actor.enter(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
-        let (_, created) = try actor.turns.perform(.hook("onCreate"), others: bytes) {
+        let (_, created) = try actor.turns.perform(.hook("onCreate"), in: trace, others: bytes) {
             try parts.database.migrateNewActor(actor)
             return ((), try instance.create(input: input, now: time, caller: caller?.request.context))
         }
@@ -42,6 +42,7 @@ struct Activation: ActorProcedure {
         }
         try writeFirstRecord(at: time, replacing: tombstone, wake: .interrupted) {
             var operations: [TurnOperation] = input.map { [.set(.input, $0)] } ?? []
+            operations += parts.traces.create(in: trace, actor)
             operations += created.operations + woken.operations + actor.sending(posts)
             // A client that lost the response must learn from its retry that it created the actor (A13).
             guard let request else { return operations }

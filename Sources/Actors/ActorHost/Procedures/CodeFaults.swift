@@ -20,6 +20,7 @@ struct CodeFaults: ActorProcedure {
         shard.logger.critical("\(reason)")
         if isTurn {
             parts.database.connection.close()
+            parts.traces.turnTrapped()
             let (caller, isAction) = (actor.turnCaller, actor.turn?.isAction ?? false)
             // The thread that entered the turn never returns to end it.
             actor.endTurnWithoutThread { if let caller { answer(caller, isAction: isAction) } }

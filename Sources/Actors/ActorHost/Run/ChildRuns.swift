@@ -65,7 +65,9 @@ struct ChildRuns {
         }
         return calls.compactMap { child, action, input in
             ActorAddress(path: child).map {
-                run.host.post(run.host.message(.call(action: action, input: input), to: $0)).operation
+                let content = ActorMessage.Content.call(action: action, input: input)
+                return run.host.post(run.host.message(content, to: $0, in: run.traces.trace(at: .root)))
+                    .operation
             }
         }
     }

@@ -15,6 +15,8 @@ struct RunCalls {
     func send(_ name: String, in scope: Node, _ post: OutgoingPost, _ call: OpenOperation<Void>) throws {
         let (node, recorded) = try run.visit(name, .send, in: scope)
         guard recorded == nil else { return call.succeed() }
+        var post = post
+        post.trace = run.traces.trace(at: node)
         self.post(run.host.message(post), at: node, call) { sent, operation in
             run.host.record([operation, run.entry(.send(sent), at: node)], then: call.succeed)
         }
@@ -55,7 +57,8 @@ struct RunCalls {
                 throw run.stall(error.stallReason, cause: error)
             }
             let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
-            post(run.host.message(content, to: outgoing.target), at: node, call) { sent, operation in
+            let message = run.host.message(content, to: outgoing.target, in: run.traces.trace(at: node))
+            post(message, at: node, call) { sent, operation in
                 let deadline = within.map { (run.now + $0).rawValue }
                 run.host.record([operation, run.entry(.call(sent, deadline: deadline, .waiting), at: node)])
                 awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)

@@ -24,6 +24,7 @@ final class RunState: @unchecked Sendable {
     var forks = ForkRunner.State()
     var stops = StopGate.State()
     var waits = RunWaits.State()
+    var traces = RunTraces.State()
     var catchUp: CatchUp.State?
     var commands = RunCommands.State()
     let positions = BranchPositions()
@@ -51,6 +52,7 @@ struct RunContext: Sendable {
     var forks: ForkRunner { ForkRunner(run: self) }
     var stops: StopGate { StopGate(run: self) }
     var waits: RunWaits { RunWaits(run: self) }
+    var traces: RunTraces { RunTraces(run: self) }
     var catchUp: CatchUp { CatchUp(run: self) }
     var messages: RunMessages { RunMessages(run: self) }
 

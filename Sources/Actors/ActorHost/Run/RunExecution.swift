@@ -69,6 +69,7 @@ struct RunExecution {
         guard !run.state.core.isClosed else { return }
         guard !isPausedByNode else { return pauseAtStart() }
         run.state.core.begin()
+        run.state.traces = RunTraces.State()
         if host.settings.rehearsal != nil { run.state.core.history.replayOnly() }
         run.state.execution.name = host.runName(run.state.core.record.life)
         run.publishPosition(at: .root)
@@ -246,7 +247,8 @@ struct RunExecution {
                 host.report(.hookAwaitsUpgrade(error))
             }
         }
-        return host.turns.performHook(name, failed: failed, hook) ?? RecordableTurn()
+        return host.turns.performHook(name, in: run.traces.trace(at: .root), failed: failed, hook)
+            ?? RecordableTurn()
     }
 
     /// Stops the run until it has other code (W7).

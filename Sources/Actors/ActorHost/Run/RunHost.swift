@@ -16,6 +16,7 @@ protocol RunHost: QueueHost, Guest, OpenCallOwner {
     var executor: ShardExecutor { get }
     var queues: QueuePart { get }
     var streams: StreamPart { get }
+    var traces: TracePart { get }
     var isAwake: Bool { get }
     var isInTurn: Bool { get }
     /// Whether new attempts must wait, because the partition is being handed over or the node is stopping.

@@ -23,6 +23,7 @@ struct RunMessages {
         if case .next(let recordedDeadline, let taken) = recorded {
             if let taken {
                 if taken.isEmpty, request.within == nil { throw run.waits.stallForMissingTimeout(at: node) }
+                run.traces.took(taken, in: request.scope)
                 return call.resume(.success((node, taken)))
             }
             // New code may have removed the timeout.
@@ -33,6 +34,7 @@ struct RunMessages {
         // Removing the messages from their queues and recording them is one commit (W31).
         let took = { (messages: [TakenMessage]) in
             stoppable.map(run.stops.block)
+            run.traces.took(messages, in: request.scope)
             let removed = run.host.settings.rules.contains(.takenWithRecord) ? messages : []
             if run.host.formatVersion >= .v3 { run.state.core.history.digest(messages, at: node) }
             let entry = run.entry(.next(deadline: deadline, taken: messages), at: node)

@@ -25,7 +25,9 @@ struct RunTurns {
                     throw MessageAlreadyCompleted(number: message.number)
                 }
             }
-            (value, turn) = try run.host.turns.perform(.turn(request.name)) { try request.body(run.now) }
+            (value, turn) = try run.host.turns.perform(.turn(request.name), in: run.traces.trace(at: node)) {
+                try request.body(run.now)
+            }
         } catch {
             if let reason = Self.stallReason(for: error) { throw run.stall(reason, cause: error) }
             let failure = run.host.turns.failureRecord(of: error)

@@ -1,5 +1,6 @@
 import Apus
 import ApusIdentifiers
+import ApusTracing
 import StreamCore
 import WorkflowCore
 
@@ -23,6 +24,8 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var abandoned: UInt64 = 0
     /// When the running effect began, in microseconds of `SystemClock.awake`.
     var effectStart: UInt64?
+    /// The span of the running effect.
+    var span: TraceSpan?
     /// Whether the running attempt has sent a heartbeat.
     var hasHeartbeat = false
     /// How long the running attempt may delay a handover.
@@ -54,7 +57,9 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     }
 
     /// Notes that the running attempt is over, and measures its effect.
-    func endAttempt() {
+    /// - Parameter error: why the attempt is abandoned, for its span.
+    func endAttempt(error: String? = nil) {
+        span.take()?.end(error: error)
         (task, isRunning) = (nil, false)
         if let start = effectStart.take() {
             runner.run.host.report(.attemptEnded(micros: SystemClock.awake - start))

@@ -1,4 +1,5 @@
 import Apus
+import ApusTracing
 import ByteCoding
 import ClientProtocol
 import Logging
@@ -176,13 +177,15 @@ struct StepRunner {
         (attempt.control, attempt.timeout) = (step, step.request.timeout)
         let (effect, before) = (step.request.effect, run.host.settings.beforeEffect)
         (step.beginning, step.effectStart) = (number, SystemClock.awake)
+        let span = run.traces.startSpan(of: step)
+        step.span = span
         let task = run.host.executor.admit(step) {
             StepAttempt.run(attempt) {
                 Task.immediate(executorPreference: step) {
                     let result: Result<RecordedValue, any Error>
                     do {
                         try await before?()
-                        result = .success(try await effect())
+                        result = .success(span == nil ? try await effect() : try await span.asCurrent(effect))
                     } catch { result = .failure(error) }
                     step.runner.effectReturned(step, number, result)
                 }
@@ -244,6 +247,7 @@ struct StepRunner {
         _ step: StepExecution, _ number: UInt64, _ result: Result<RecordedValue, any Error>
     ) {
         guard isRunning(step, number) else { return }
+        if case .failure(let error) = result { step.span?.end(throwing: error) }
         step.endAttempt()
         run.host.touch()
         switch result {
@@ -264,7 +268,10 @@ struct StepRunner {
         if let commitTurn = step.request.commit {
             do {
                 turn = try run.host.streams.committing(step.streamWriter) {
-                    try run.host.turns.perform(.commit(step.request.name), others: 2 * bytes.count) {
+                    try run.host.turns.perform(
+                        .commit(step.request.name), in: run.traces.trace(at: step.node),
+                        others: 2 * bytes.count
+                    ) {
                         ((), try commitTurn(result, run.now))
                     }.turn
                 }
@@ -338,7 +345,7 @@ struct StepRunner {
     func timeOut(at time: Timestamp) {
         for ticket in run.state.core.overdueSteps(at: time) {
             guard let step = run.state.steps.open[ticket], step.isRunning else { continue }
-            abandonAttempt(of: step)
+            abandonAttempt(of: step, "timeout")
             let message =
                 "the attempt timed out after \(step.request.timeout.map { "\($0)" } ?? "")"
                 + (step.hasHeartbeat ? " without progress" : "")
@@ -354,7 +361,7 @@ struct StepRunner {
         run.host.logger.critical("\(reason)")
         // The attempt may have timed out while its trap was located.
         if isRunning(step, step.trappedAttempt ?? step.attempt) {
-            step.endAttempt()
+            step.endAttempt(error: "trapped")
             attemptFailed(step, FailureRecord(type: "Trapped", message: loss.description))
         } else if step.trappedAttempt == nil {
             return
@@ -434,18 +441,20 @@ struct StepRunner {
     /// Makes steps throw, because their code is closed.
     func abort(_ tickets: [RunCore.Ticket], cancelsEffects: Bool) {
         for ticket in tickets.sorted() {
-            guard let step = run.state.steps.open.removeValue(forKey: ticket), cancelsEffects else {
+            guard let step = run.state.steps.open.removeValue(forKey: ticket) else { continue }
+            guard cancelsEffects else {
+                step.span?.end(error: "abandoned")
                 continue
             }
-            abandonAttempt(of: step)
+            abandonAttempt(of: step, "cancelled")
             if run.host.isAwake { emitter.end(step, .cancelled) }
             step.lose()
         }
     }
 
-    private func abandonAttempt(of step: StepExecution) {
+    private func abandonAttempt(of step: StepExecution, _ reason: String) {
         run.host.cancel(step.task)
-        step.endAttempt()
+        step.endAttempt(error: reason)
         step.abandoned = step.attempt
     }
 }

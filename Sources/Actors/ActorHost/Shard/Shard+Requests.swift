@@ -19,6 +19,7 @@ extension Shard {
         if isStopping { return request.reply(.failure(.stopping)) }
         guard let log = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
         request.begin(in: log)
+        if !hasWaited { log.countRequest(to: address) }
         if !hasWaited, log.dispatcher.delays(.request(request), at: address) { return }
         if let actor = log.actors[address], mustWait(request, for: actor) {
             return actor.slot.queue.block(request)

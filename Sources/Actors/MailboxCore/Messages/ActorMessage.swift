@@ -3,7 +3,8 @@ import ByteCoding
 
 /// A message of one actor to another, or the answer to one (W60).
 public struct ActorMessage: Hashable, Sendable {
-    public static let version: UInt8 = 1
+    /// Version 2 appends the trace context, and is written only if there is one.
+    public static let version: UInt8 = 2
     /// The most bytes of a body, an input or an output.
     public static let payloadBytesMax = 1 << 20
 
@@ -23,6 +24,8 @@ public struct ActorMessage: Hashable, Sendable {
     /// Which life of the actor that sent, or called: of the sender, or, if this answers, of the target.
     public var life: ActorID
     public var content: Content
+    /// The encoded `TraceContext` of the operation that sent it.
+    public var encodedTrace: [UInt8]?
 
     public init(sender: ActorAddress, target: ActorAddress, life: ActorID, content: Content) {
         self.sender = sender
@@ -40,18 +43,20 @@ public struct ActorMessage: Hashable, Sendable {
     }
 
     /// About as many bytes as it takes in storage.
-    public var byteCount: Int {
+    public var byteCount: Int { 512 + contentByteCount + (encodedTrace?.count ?? 0) }
+
+    private var contentByteCount: Int {
         switch content {
-        case .send(let queue, let body, _): 512 + queue.utf8.count + body.count
-        case .call(let action, let input): 512 + action.utf8.count + input.count
-        case .answer(_, let reply): 512 + reply.count
-        case .returned(let queue, let body, let error): 512 + queue.utf8.count + body.count + error.count
+        case .send(let queue, let body, _): queue.utf8.count + body.count
+        case .call(let action, let input): action.utf8.count + input.count
+        case .answer(_, let reply): reply.count
+        case .returned(let queue, let body, let error): queue.utf8.count + body.count + error.count
         }
     }
 
     public func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: byteCount)
-        writer.byte(Self.version)
+        writer.byte(encodedTrace == nil ? 1 : 2)
         writer.address(sender)
         writer.address(target)
         writer.varint(life.rawValue)
@@ -77,13 +82,14 @@ public struct ActorMessage: Hashable, Sendable {
             writer.blob(body)
             writer.blob(error)
         }
+        if let encodedTrace { writer.blob(encodedTrace) }
         return writer.bytes
     }
 
     public static func decode(_ bytes: [UInt8]) throws(WireError) -> ActorMessage {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
-        guard version == Self.version else {
+        guard 1...Self.version ~= version else {
             throw .version(what: "actor message", found: UInt64(version), newest: UInt64(Self.version))
         }
         let sender = try reader.address()
@@ -112,8 +118,10 @@ public struct ActorMessage: Hashable, Sendable {
             content = .returned(queue: queue, body: body, error: try reader.blob())
         case let tag: throw .unknown(what: "message content", value: UInt64(tag))
         }
+        var message = ActorMessage(sender: sender, target: target, life: life, content: content)
+        if version > 1 { message.encodedTrace = try reader.blob() }
         try reader.finish()
-        return ActorMessage(sender: sender, target: target, life: life, content: content)
+        return message
     }
 }
 

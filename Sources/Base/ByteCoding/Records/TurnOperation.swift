@@ -44,6 +44,8 @@ public enum ItemSpace: UInt8, CaseIterable, Sendable {
     case stream = 14
     /// An actor's last use and its exemption from retention, and the partition's policies (`RetentionItem`).
     case retention = 18
+    /// The trace in which the actor was created (`TraceContext`); one item with an empty identifier.
+    case trace = 23
 
     /// Whether its items belong to the partition itself (`TurnOperation.ofPartition`), not to an actor.
     public var isOfPartition: Bool { self == .outbox || self == .inbox || self == .call }

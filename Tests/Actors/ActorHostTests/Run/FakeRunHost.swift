@@ -109,6 +109,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
 
     var queues: QueuePart { base.parts.queues }
     var streams: StreamPart { base.parts.streams }
+    var traces: TracePart { base.parts.traces }
     var isAwake: Bool { true }
     var isInTurn: Bool { false }
     var pausedSince: Timestamp? { nil }
