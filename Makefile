@@ -34,7 +34,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 
 .DEFAULT_GOAL := help
 .PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist reference format clean
-.PHONY: test-fast test-model test-upgrade test-product api-check docs
+.PHONY: test-fast test-model test-upgrade test-product soak api-check docs
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check check-apple
 
 help: ## List the targets
@@ -64,6 +64,11 @@ test-fast: deps ## Run only the pure test suites, in parallel
 test-product: deps ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \
 		APUS_PRODUCT_FEATURES=$(FEATURES) swift test --disable-xctest --no-parallel --filter '^ProductTests\.'
+
+soak: ## Check that disk and memory level off on three nodes with kills (MINUTES=10, RATE, PROGRAMS)
+	@./Scripts/install-missing procps python3 $(if $(PROGRAMS),,$(DEBIAN_PACKAGES))
+	$(if $(PROGRAMS),,for product in announced apus; do swift build -c release --product $$product || exit 1; done)
+	Tests/Soak/soak.py $(or $(PROGRAMS),.build/release) --minutes $(MINUTES) $(if $(RATE),--rate $(RATE))
 
 test-model: deps ## Run a tool loop against a small real model in llama.cpp (downloads about 500 MB)
 	@./Scripts/install-missing curl python3-venv

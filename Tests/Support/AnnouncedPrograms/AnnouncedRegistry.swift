@@ -17,6 +17,8 @@ public struct AnnouncedRegistry: Registry {
     public let verifyTeller = VerifyTeller()
     public let verifyAlarm: VerifyAlarm
     public let verifyReminder = VerifyReminder()
+    public let soakRun = SoakRun()
+    public let soakArchive = SoakArchive()
 
     public init() { self.init(services: Services()) }
 

@@ -1,0 +1,177 @@
+import Apus
+import ApusClient
+import ApusTesting
+import ClientProtocol
+import Testing
+
+private struct Job: DurableActor {
+    enum Input: String, Codable { case complete, fail, wait, waitWithTimeout, awaitSleeper, sleep }
+    struct State: DurableState { var refusesDestruction = false }
+    struct Queues: Declarations { let signals = Queue<Int>() }
+    struct Actions: Declarations {
+        let read = Query<Bool> { $0.state.refusesDestruction }
+        let refuse = Action<Bool, NoOutput> { turn, refuses in turn.state.refusesDestruction = refuses }
+        let keep = Action<Bool, NoOutput> { (turn, keeps) -> Void in
+            if keeps { turn.keep() } else { turn.unkeep() }
+        }
+        let plan = Action<NoInput, NoOutput> { turn in turn.schedule(after: .days(100)) { $0.refuse(false) } }
+    }
+
+    var retention: RetentionPolicy
+
+    func onDestroy(_ turn: inout Turn<Self>) throws {
+        if turn.state.refusesDestruction { throw ActorError("busy", "not now") }
+        turn.send(turn.key.parts[0], to: \.names, of: \Office.archive, key: "all")
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        switch try workflow.input ?? .complete {
+        case .complete: _ = try await workflow.step("work") { 1 }
+        case .fail: throw ActorError("broken", "on purpose")
+        case .wait: _ = try await workflow.next("wait", from: \.signals)
+        case .waitWithTimeout: _ = try await workflow.next("wait", from: \.signals, within: .days(100))
+        case .awaitSleeper: try await workflow.awaitRun("await", \Office.job, "sleep")
+        case .sleep: try await workflow.sleep("sleep", for: .days(100))
+        }
+    }
+}
+
+/// Collects the keys of destroyed jobs.
+private struct Archive: DurableActor {
+    struct State: DurableState { var names: [String] = [] }
+    struct Queues: Declarations { let names = Queue<String>() }
+    struct Actions: Declarations { let list = Query<[String]> { $0.state.names.sorted() } }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.loop("collect") { (loop: inout Workflow<Self>) async throws -> Void in
+            let name = try await loop.next("take", from: \.names).body
+            try await loop.turn("add") { $0.state.names.append(name) }
+        }
+    }
+}
+
+private struct Office: Registry {
+    let job: Job
+    let archive = Archive()
+
+    init() { self.init(.forever) }
+    init(_ retention: RetentionPolicy) { job = Job(retention: retention) }
+}
+
+extension TestNode<Office> {
+    fileprivate func start(_ inputs: Job.Input...) async throws {
+        for input in inputs { _ = try await client.job(input.rawValue).create(input) }
+        try await settle()
+    }
+
+    /// The keys of all jobs that have been destroyed after this much more time.
+    fileprivate func expired(after time: Duration) async throws -> [String] {
+        try await advance(by: time)
+        try await settle()
+        return try await client.archive("all").list()
+    }
+}
+
+struct RetentionTests {
+    @Test func eachOutcomeIsDeletedAfterItsOwnPeriod() async throws {
+        let policy = RetentionPolicy(completed: .days(1), failed: .days(3), cancelled: .days(2))
+        let node = try await TestNode(Office(policy))
+        try await node.start(.complete, .fail, .sleep, .wait)
+        _ = try await node.client.job("sleep").steer(.cancel(undoing: false))
+        #expect(try await node.expired(after: .days(1) - .seconds(1)) == [])
+        #expect(try await node.expired(after: .seconds(1)) == ["complete"])
+        node.crash()
+        #expect(try await node.expired(after: .days(1) + .hours(1)) == ["complete", "sleep"])
+        #expect(try await node.expired(after: .days(1)) == ["complete", "fail", "sleep"])
+        #expect(try await node.expired(after: .days(400)) == ["complete", "fail", "sleep"])
+        let error = await #expect(throws: (any Error).self) {
+            try await node.history(of: node.client.job("fail"))
+        }
+        #expect("\(String(describing: error))".contains("not_found"))
+    }
+
+    @Test func aPeriodShorterThanTheIdleTimeoutApplies() async throws {
+        let node = try await TestNode(Office(RetentionPolicy(completed: .seconds(2))))
+        try await node.start(.complete)
+        #expect(try await node.expired(after: .seconds(2)) == ["complete"])
+    }
+
+    @Test func idleActorsExpireUnlessTheyHavePendingWork() async throws {
+        let node = try await TestNode(Office(RetentionPolicy(idle: .days(1))))
+        try await node.start(.sleep, .awaitSleeper, .wait, .waitWithTimeout, .complete, .fail)
+        try await node.client.job("complete").plan()
+        _ = try await node.client.job("fail").steer(.park(reason: "evidence"))
+        #expect(try await node.expired(after: .days(99)) == ["wait"])
+        #expect(
+            try await node.expired(after: .days(3))
+                == ["awaitSleeper", "complete", "sleep", "wait", "waitWithTimeout"])
+    }
+
+    @Test(arguments: [false, true])
+    func aQueryRestartsThePeriod(crashes: Bool) async throws {
+        let node = try await TestNode(Office(RetentionPolicy(completed: .days(1))))
+        try await node.start(.complete)
+        try await node.advance(by: .hours(20))
+        for _ in 0..<3 {
+            try await node.advance(by: .seconds(10))
+            _ = try await node.client.job("complete").read()
+        }
+        if crashes { node.crash() }
+        #expect(try await node.expired(after: .days(1) - .seconds(1)) == [])
+        #expect(try await node.expired(after: crashes ? .hours(1) : .seconds(1)) == ["complete"])
+    }
+
+    @Test func aKeptActorStaysUntilItsExemptionEnds() async throws {
+        let node = try await TestNode(Office())
+        try await node.start(.complete, .fail, .wait)
+        try await node.client.job("complete").keep(true)
+        #expect(try await node.client.job("fail").steer(.keep).changed)
+        try node.deploy(Office(RetentionPolicy(idle: .days(1))))
+        #expect(try await node.expired(after: .days(10)) == ["wait"])
+        #expect(try await !node.client.job("complete").steer(.keep).changed)
+        #expect(try await node.client.job("complete").steer(.unkeep).changed)
+        try await node.client.job("fail").keep(false)
+        #expect(try await node.expired(after: .hours(23)) == ["wait"])
+        #expect(try await node.expired(after: .hours(2)) == ["complete", "fail", "wait"])
+    }
+
+    @Test func timeWithoutAPolicyDoesNotCountAsIdle() async throws {
+        let policy = RetentionPolicy(idle: .days(2))
+        let node = try await TestNode(Office(policy))
+        try await node.start(.complete)
+        try node.deploy(Office())
+        #expect(try await node.expired(after: .days(30)) == [])
+        try node.deploy(Office(policy))
+        try await node.settle()
+        #expect(try await node.expired(after: .days(2) - .seconds(1)) == [])
+        #expect(try await node.expired(after: .seconds(1)) == ["complete"])
+    }
+
+    @Test func aShortenedPeriodAppliesToExistingActors() async throws {
+        let node = try await TestNode(Office(RetentionPolicy(completed: .days(30))))
+        let keys = (100..<250).map(String.init)
+        for key in keys { _ = try await node.client.job(key).create(.complete) }
+        #expect(try await node.expired(after: .days(10)) == [])
+        try node.deploy(Office(RetentionPolicy(completed: .days(7))))
+        try await node.settle()
+        #expect(try await node.expired(after: .minutes(1)) == keys)
+    }
+
+    @Test func aFailedDestroyHookIsRetriedAfterAnotherPeriod() async throws {
+        let node = try await TestNode(Office(RetentionPolicy(completed: .days(1))))
+        try await node.start(.complete)
+        try await node.client.job("complete").refuse(true)
+        #expect(try await node.expired(after: .days(5)) == [])
+        #expect(try await node.client.job("complete").read())
+        try await node.client.job("complete").refuse(false)
+        #expect(try await node.expired(after: .days(1)) == ["complete"])
+    }
+
+    @Test func aPeriodBelowOneSecondIsRejected() async throws {
+        let error = await #expect(throws: (any Error).self) {
+            try await TestNode(Office(RetentionPolicy(failed: .zero)))
+        }
+        #expect(
+            "\(String(describing: error))".contains("job: a retention period must be at least one second"))
+    }
+}

@@ -1,0 +1,43 @@
+import Apus
+
+/// A short run with a chosen outcome, which `make soak` creates and retention deletes.
+public struct SoakRun: DurableActor {
+    public struct Input: Codable, Sendable {
+        public enum Outcome: String, Codable, Sendable { case completed, failed, waiting }
+        public var outcome: Outcome
+        public var isKept: Bool
+    }
+    public struct Queues: Declarations {
+        public let never = Queue<Int>()
+        public init() {}
+    }
+
+    public let retention = RetentionPolicy(
+        completed: .seconds(20), failed: .seconds(30), cancelled: .seconds(20), idle: .seconds(30))
+    public let options = ActorOptions(idle: .seconds(5))
+
+    public func onCreate(_ turn: inout Turn<Self>, input: Input?) {
+        if input?.isKept == true { turn.keep() }
+    }
+
+    public func run(_ workflow: inout Workflow<Self>) async throws {
+        _ = try await workflow.step("produce") { String(repeating: "x", count: 8_000) }
+        try await workflow.sleep("pause", for: .seconds(1))
+        switch try workflow.input?.outcome ?? .completed {
+        case .completed: return
+        case .failed: throw ActorError("expected", "the run fails on purpose")
+        case .waiting: _ = try await workflow.next("wait", from: \.never)
+        }
+    }
+}
+
+/// An actor without a workflow, whose database is large enough to be deleted in the background.
+public struct SoakArchive: DurableActor {
+    public let retention = RetentionPolicy(idle: .seconds(20))
+    public let options = ActorOptions(idle: .seconds(5))
+    public let migrations: [SQL] = ["CREATE TABLE file(body BLOB)"]
+
+    public func onCreate(_ turn: inout Turn<Self>, input: NoInput?) throws {
+        _ = try turn.db.execute("INSERT INTO file VALUES (randomblob(300000))")
+    }
+}
