@@ -15,6 +15,8 @@ let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-colle
 let httpTypes: Target.Dependency = .product(name: "HTTPTypes", package: "swift-http-types")
 let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "async-http-client")
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
+let jwtKit: Target.Dependency = .product(
+    name: "JWTKit", package: "jwt-kit", condition: .when(traits: ["JWT"]))
 
 // MARK: The floors
 
@@ -226,6 +228,7 @@ let package = Package(
         core("ClientProtocol", in: "Gateway", ["AccessCore", "SQLValues"]),
         core("ClientRouting", in: "Gateway", ["ClientProtocol"]),
         core("SessionCore", in: "Gateway", ["ClientProtocol"]),
+        driver("JWTAuthentication", in: "Gateway", ["AccessCore", "ClientProtocol", jwtKit, logging]),
         driver("ReplyChannels", in: "Gateway", ["ClientProtocol"]),
         driver("TLSChannel", in: "Gateway", ["TLSStream", "CApusOpenSSL"] + nio),
         inC("CApusInspector", embedding: "inspector"),
@@ -294,7 +297,8 @@ let package = Package(
             "ApusNode", in: "API",
             [
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "MeshProtocol",
-                "NodeAssembly", "CApusGuests", logging, arguments,
+                "NodeAssembly", "CApusGuests", "AccessCore", "JWTAuthentication",
+                .target(name: "ApusHTTP", condition: .when(traits: ["JWT"])), logging, arguments,
             ]),
         program(
             "ApusTesting", in: "API",
@@ -479,6 +483,7 @@ let package = Package(
         tests(
             "NodeTests", in: "API",
             [
+                "AccessCore", "ApusTesting", "JWTAuthentication", "StubHTTPServer",
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
                 "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy",
@@ -495,6 +500,7 @@ let package = Package(
         tests(
             "ProductTests", in: "API",
             [
+                "JWTAuthentication",
                 "ApusAgents",
                 "ApusClient", "ReplyChannels", "StreamCore",
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "HTTPCalls",

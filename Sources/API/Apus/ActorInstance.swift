@@ -71,6 +71,8 @@ package protocol ActorKindDefinition: Sendable {
     var handlesCancellation: Bool { get }
     /// nil: the token alone decides.
     var authorize: AuthorizeRule? { get }
+    /// - Throws: An error if a webhook's declaration is invalid.
+    func webhookRoutes() throws -> [WebhookRoute]
     /// What its author wrote and nobody reads, a sentence each.
     var slips: [String] { get }
     /// What the declarations say of their types.

@@ -50,6 +50,9 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// deploy a fix.
     var migrations: [SQL] { get }
 
+    /// The routes at which other services deliver signed events to this kind's queues.
+    var webhooks: [Webhook<Self>] { get }
+
     /// Called once, in the turn that creates the actor. If it throws, no actor is created.
     func onCreate(_ turn: inout Turn<Self>, input: Input?) throws
     /// Called each time the actor is loaded into memory, before `run` and before any request.
@@ -120,6 +123,7 @@ extension DurableActor {
     public var options: ActorOptions { ActorOptions() }
     public var retention: RetentionPolicy { .forever }
     public var migrations: [SQL] { [] }
+    public var webhooks: [Webhook<Self>] { [] }
     public func onCreate(_ turn: inout Turn<Self>, input: Input?) throws {}
     public func onWake(_ turn: inout Turn<Self>) throws {}
     public func onSleep(_ turn: inout Turn<Self>) throws {}

@@ -23,6 +23,15 @@ struct AccessOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
+            Without authentication, also accept requests for this domain name, such as apus.example.com or \
+            *.example.com. Repeat for several names. Environment: APUS_ALLOW_HOST (space-separated).
+            """, valueName: "name"))
+    var allowHost: [String] =
+        ServeCommand.environment("APUS_ALLOW_HOST")?.split(separator: " ").map(String.init) ?? []
+
+    @Option(
+        help: ArgumentHelp(
+            """
             Maximum requests per second from each caller, identified by token or IP address. \
             Authenticated operators are exempt. Environment: APUS_RATE_LIMIT.
             """, valueName: "requests"))
@@ -64,6 +73,7 @@ struct AccessOptions: ParsableArguments {
         get throws {
             var policy = AccessPolicy()
             policy.isOpen = isOpen
+            for name in allowHost.flatMap({ $0.split(separator: ",") }) { policy.hosts.allow(String(name)) }
             policy.callerRate = try Self.number(rateLimit, "APUS_RATE_LIMIT")
             policy.actorRate = try Self.number(actorRateLimit, "APUS_ACTOR_RATE_LIMIT")
             guard let place = file ?? text.map({ _ in "APUS_OPERATOR_TOKEN" }) else { return policy }

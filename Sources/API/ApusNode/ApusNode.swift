@@ -62,6 +62,7 @@ public enum ApusNode {
         configuration.gateway.servesInspector = !command.noInspector
         configuration.gateway.secure = try command.secure.listener
         configuration.gateway.access = try command.access.policy
+        try await configuration.gateway.access.accept(try command.jwt.issuers, logger: logger)
         if let warning = command.access.warning(listeningOn: command.listen.host) {
             logger.warning("\(warning)")
         }

@@ -1,6 +1,7 @@
 import ActorHost
 import Apus
 import ClientGateway
+import JWTAuthentication
 import Logging
 import NodeAssembly
 import Synchronization
@@ -20,6 +21,10 @@ extension ApusNode {
         public var allowedOrigins: [String] = []
         /// Enables authentication. This token has all permissions and must have at least 16 characters.
         public var operatorToken: String?
+        /// The issuers whose JSON Web Tokens the node accepts. They require `operatorToken`.
+        public var jwtIssuers: [JWTIssuer] = []
+        /// Domain names under which the node may be called when authentication is disabled.
+        public var allowedHosts: [String] = []
         /// Whether to accept operator requests from other machines when authentication is disabled.
         public var isOpen = false
         /// Whether the inspector is at `/`.
@@ -70,6 +75,8 @@ extension ApusNode {
         node.settings.tunesAllocator = false
         node.gateway.access.isOpen = configuration.isOpen
         if let token = configuration.operatorToken { try node.gateway.access.require(operatorToken: token) }
+        try await node.gateway.access.accept(configuration.jwtIssuers, logger: configuration.logger)
+        for name in configuration.allowedHosts { node.gateway.access.hosts.allow(name) }
         node.mcpKinds = configuration.mcpKinds
         node.gateway.servesInspector = configuration.servesInspector
         node.gateway.origins = try BrowserOrigins(allowing: configuration.allowedOrigins)

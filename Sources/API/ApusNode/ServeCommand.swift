@@ -40,6 +40,8 @@ struct ServeCommand: ParsableCommand {
 
     @OptionGroup(title: "Access control") var access: AccessOptions
 
+    @OptionGroup(title: "JSON Web Tokens") var jwt: JWTOptions
+
     @Option(
         name: .customLong("allow-origin"),
         help: ArgumentHelp(

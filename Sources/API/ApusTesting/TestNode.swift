@@ -26,6 +26,7 @@ public final class TestNode<R: Registry>: Sendable {
     /// A client that is connected to the node.
     public let client: Client<R>
     let living: LivingHost
+    let webhooks: [WebhookRoute]
     private let faults = StepFaults()
     private let gateway: ClientGateway
     private let patience: Duration
@@ -42,11 +43,15 @@ public final class TestNode<R: Registry>: Sendable {
     ) async throws {
         let logger = Logger.ofTest(logger)
         self.patience = patience
+        let kinds = try RegistryReader.kinds(of: registry)
+        webhooks = try WebhookRoute.all(of: kinds, logger: logger)
+        var configuration = GatewayConfiguration()
+        configuration.webhooks = webhooks
         living = LivingHost(
-            try RegistryReader.kinds(of: registry), clock: ManualClock(startingAt: start), settings: .ofTest,
+            kinds, clock: ManualClock(startingAt: start), settings: .ofTest,
             logger: logger, faults: faults)
         gateway = try await ClientGateway.start(
-            service: living, host: "127.0.0.1", port: 0, logger: logger)
+            service: living, host: "127.0.0.1", port: 0, configuration: configuration, logger: logger)
         client = try Client(R.self, node: "http://127.0.0.1:\(gateway.port)", logger: logger)
     }
 

@@ -85,6 +85,11 @@ final class ClusterAccess: AccessRegister {
                 """)
         }
         guard map.constants.formats.hasAccess else { throw .upgradePending("managing tokens", needs: .v2) }
+        // Older nodes would ignore the newer scopes, and so reject the token.
+        for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
+            guard map.constants.formats.version < .v3 else { continue }
+            throw .upgradePending("a token with the follow or cancel scope", needs: .v3)
+        }
         let outcomes: [Outcome]
         do { outcomes = try await control.propose(commands) } catch {
             throw ActorError(

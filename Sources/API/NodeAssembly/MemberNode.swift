@@ -97,7 +97,7 @@ public final class MemberNode: Sendable {
         let gateway = try await ClientGateway.start(
             service: service, cluster: administrator, access: access, backups: backups,
             host: configuration.host,
-            port: configuration.port, configuration: configuration.clientGateway(kinds, logger),
+            port: configuration.port, configuration: try configuration.clientGateway(kinds, logger),
             logger: logger)
         administrator.advertise(clientAddress: cluster.profile(clients: profile(gateway.port)).clientAddress)
         let node = MemberNode(

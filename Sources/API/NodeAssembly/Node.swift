@@ -2,7 +2,9 @@ import ActorHost
 import Apus
 import ApusIdentifiers
 import ClientGateway
+import ClientProtocol
 import Logging
+import MeshProtocol
 import PartitionStore
 
 /// Everything that one node needs to know before it starts.
@@ -50,9 +52,13 @@ extension NodeConfiguration {
     }
 
     /// The gateway of a node that tells of its program, and keeps what operators do with its data.
-    func clientGateway(_ kinds: [any ActorKindDefinition], _ logger: Logger) -> GatewayConfiguration {
+    func clientGateway(_ kinds: [any ActorKindDefinition], _ logger: Logger) throws -> GatewayConfiguration {
         var gateway = gateway.telling(of: kinds)
         gateway.audit = AuditTrail(path: dataDirectory + "/audit.jsonl", logger: logger)
+        gateway.webhooks = try WebhookRoute.all(of: kinds, logger: logger)
+        for name in [host, cluster?.advertisedClients?.host, cluster?.advertisedMesh?.host] {
+            if let name { gateway.access.hosts.allow(name) }
+        }
         for kind in kinds {
             guard let authorizer = Authorizer(kind, logger: logger) else { continue }
             logger.info("kind \(kind.name) uses a custom `authorize` method")
@@ -117,7 +123,7 @@ public final class Node: Sendable {
             let gateway = try await ClientGateway.start(
                 service: host, access: access, backups: backups, host: configuration.host,
                 port: configuration.port,
-                configuration: configuration.clientGateway(kinds, logger), logger: logger)
+                configuration: try configuration.clientGateway(kinds, logger), logger: logger)
             return Node(host: host, gateway: gateway, store: store, stopTimeout: configuration.stopTimeout)
         } catch {
             try? await host.stop()

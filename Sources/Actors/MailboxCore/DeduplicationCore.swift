@@ -150,6 +150,12 @@ public struct DeduplicationCore: Sendable {
         return key.hasPrefix(RequestIdentityID.callKeyPrefix)
     }
 
+    /// Whether a key that is older than the usual retention is still needed.
+    private static func isKeptLonger(_ identity: RequestIdentityID, _ entry: Entry, at time: UInt64) -> Bool {
+        guard case .message(_, let key, _) = identity else { return isAwaitedByRun(identity, entry.outcome) }
+        return key.hasPrefix(WebhookEventKey.prefix) && time - entry.time <= WebhookEventKey.retentionMicros
+    }
+
     /// Forgets keys and sessions that were silent for the retention time; looks at most once an hour.
     ///
     /// One call deletes at most `sweepBytesMax` of identifiers, and later calls continue.
@@ -159,7 +165,7 @@ public struct DeduplicationCore: Sendable {
         let line = time > Self.retentionMicros ? time - Self.retentionMicros : 0
         if unswept.isEmpty {
             nextSweep = time + Self.retentionMicros / 24
-            let old = keys.filter { $0.value.time < line && !Self.isAwaitedByRun($0.key, $0.value.outcome) }
+            let old = keys.filter { $0.value.time < line && !Self.isKeptLonger($0.key, $0.value, at: time) }
                 .keys.map { (key: $0, id: $0.encoded) }
             let silent = sessions.filter { $0.value.lastUsed < line }.keys.sorted(by: >)
             unswept = silent.map { .session($0, sequence: 0) }

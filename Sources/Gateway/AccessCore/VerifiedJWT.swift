@@ -11,9 +11,9 @@ package struct VerifiedJWT: Sendable {
     /// The operations of the `call` scope that the token is restricted to; nil if it has all of them.
     package var operations: Set<String>?
     /// Identifies the signing key, which the issuer may withdraw later.
-    package var key: String
+    package var key: UInt64
 
-    package init(grant: AccessGrant, claims: Claims, operations: Set<String>?, key: String) {
+    package init(grant: AccessGrant, claims: Claims, operations: Set<String>?, key: UInt64) {
         (self.grant, self.claims, self.operations, self.key) = (grant, claims, operations, key)
     }
 }

@@ -39,6 +39,12 @@ public struct BrowserOrigins: Hashable, Sendable {
         return sides[0] + "://" + host
     }
 
+    /// Whether pages from this host may call the node anyway, so that DNS rebinding would gain nothing.
+    func includes(host: String) -> Bool {
+        allowsAll
+            || ["http://", "https://"].contains { Self.origin($0 + host).map(origins.contains) ?? false }
+    }
+
     /// Whether a request comes from a page that may not ask.
     func refuses(_ headers: HTTPHeaders) -> Bool {
         guard let origin = headers.first(name: "origin") else { return false }

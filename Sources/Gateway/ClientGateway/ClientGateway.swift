@@ -208,7 +208,7 @@ public final class ClientGateway: Sendable {
         let activityBound = NIOLoopBound(activity, eventLoop: channel.eventLoop)
         let upgrader = WebSocketUpgrader(
             path: ClientWire.path, subprotocols: [ClientWire.subprotocol, ClientWire.subprotocolCBOR],
-            origins: context.configuration.origins
+            configuration: context.configuration
         ) { channel, subprotocol, token in
             let decoder = BoundaryFrameDecoder(frameBytesMax: context.configuration.session.messageBytesMax)
             let handler = WebSocketConnectionHandler(

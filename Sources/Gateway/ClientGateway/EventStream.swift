@@ -22,7 +22,7 @@ final class EventStream: StreamedBody {
     private let gateway: GatewayContext
     private let inbox: LoopWorkQueue
     /// What the client has shown.
-    var pass: AccessPass
+    let pass: AccessPass
     private let receiver: NIOLoopBound<any DeliveryReceiver>
     private var subscriptions = SubscriptionTable()
     private var outbound: OutboundBudget

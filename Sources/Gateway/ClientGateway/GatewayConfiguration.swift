@@ -1,3 +1,4 @@
+import ClientProtocol
 import NIOCore
 import SessionCore
 
@@ -35,6 +36,8 @@ public struct GatewayConfiguration: Sendable {
     public var servesInspector = true
     /// By their paths, which begin with `/api/`.
     package var documents: [String: GatewayDocument] = [:]
+    /// The routes below `/webhooks`.
+    package var webhooks: [WebhookRoute] = []
     /// The tools at `/mcp`; nil if the path is disabled.
     package var mcp: MCPServer?
     /// A second port, for clients that want TLS.

@@ -9,11 +9,12 @@ import SessionCore
 extension HTTPConnectionHandler {
     /// Why the client is not let in, whatever it asks for.
     func refusal(of exchange: HTTPExchange) -> ActorError? {
-        guard gateway.access.policy.operatorDigest != nil else { return nil }
-        switch exchange.route {
-        case .failure, .success(.health), .success(.page), .success(.connect), .success(.cluster(.admit)),
-            .success(.cluster(.describe)):
+        guard gateway.access.policy.requiresTokens, !gateway.access.lacksKey(for: exchange.pass) else {
             return nil
+        }
+        switch exchange.route {
+        case .failure, .success(.page), .success(.connect): return nil
+        case .success(let route) where route.isPublic: return nil
         default: break
         }
         do throws(ActorError) { _ = try gateway.access.caller(exchange.pass) } catch { return error }
@@ -22,6 +23,14 @@ extension HTTPConnectionHandler {
 
     func perform(_ exchange: HTTPExchange) {
         if exchange.isPreflight { return answer(.preflight) }
+        let resume = { [self] (_: KindVerdict) in if isAnswering(exchange) { route(exchange) } }
+        if gateway.access.awaitKey(for: exchange.pass, reply: inbox.verdictHandler(for: self, resume)) {
+            return
+        }
+        route(exchange)
+    }
+
+    private func route(_ exchange: HTTPExchange) {
         if let refusal = refusal(of: exchange) { return answer(HTTPAnswer(refusal)) }
         switch exchange.route {
         // Whoever watches the node does not need it.
@@ -60,13 +69,13 @@ extension HTTPConnectionHandler {
                 let own = backups.figures() + (secure?.certificate.figures ?? [])
                 return Payload(NodeFigure.text(await service.figures() + own))
             }
-        case .success(.health) where gateway.departure.hasBegun: answer(HTTPAnswer(.stopping))
-        case .success(.health), .success(.status):
-            guard !isStopping else { return answer(HTTPAnswer(.stopping)) }
-            if let obstacle = gateway.service.obstacle { return answer(HTTPAnswer(obstacle)) }
-            fetch { service in await service.status() }
+        case .success(.health), .success(.status): reportHealth(exchange)
+        case .success(.whoami):
+            fetch { [gateway, pass = exchange.pass] (_) throws(ActorError) in try gateway.describeCaller(pass)
+            }
+        case .success(.webhook(let kind, let name)): receiveWebhook(name, of: kind, exchange)
         case .success(.cluster(.describe)):
-            fetch { [gateway, pass = exchange.pass] (_) throws(ActorError) in
+            fetch { [gateway, pass = exchange.hasForeignHost ? nil : exchange.pass] (_) throws(ActorError) in
                 try await gateway.describeCluster(to: pass)
             }
         case .success(.cluster(let operation)):
@@ -83,6 +92,57 @@ extension HTTPConnectionHandler {
         case .success(.steerMany): steerMany(exchange)
         case .success(.mcp): do { try serveMCP(exchange) } catch { answer(HTTPAnswer(error)) }
         }
+    }
+
+    /// - Parameter scope: what the client must be allowed, for all actors of a kind.
+    func fetch(
+        needing scope: AccessScopes = [], of kind: String? = nil,
+        _ body: @escaping @Sendable (any ActorService) async throws(ActorError) -> Payload
+    ) {
+        let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
+        guard let exchange = answering else { return }
+        Task { [inbox, service = gateway.service, access = gateway.access, pass = exchange.pass] in
+            let result: Result<Payload, ActorError>
+            do throws(ActorError) {
+                if !scope.isEmpty {
+                    try access.admit(pass, for: scope, kind: kind)
+                }
+                result = .success(try await body(service))
+            } catch { result = .failure(error) }
+            inbox.post(.document(result), to: receiver)
+        }
+    }
+
+    private func reportHealth(_ exchange: HTTPExchange) {
+        let isKnown = !exchange.hasForeignHost && (try? gateway.access.caller(exchange.pass)) != nil
+        let isLeaving = isStopping || exchange.route == .success(.health) && gateway.departure.hasBegun
+        fetch { [gateway] (_) throws(ActorError) in
+            try await gateway.health(showsDetails: isKnown, isStopping: isLeaving)
+        }
+    }
+
+    private func receiveWebhook(_ name: String, of kind: String, _ exchange: HTTPExchange) {
+        guard
+            let webhook = gateway.configuration.webhooks.first(where: {
+                $0.kind.name == kind && $0.name == name
+            }),
+            let raw = exchange.raw
+        else { return answer(HTTPAnswer(ActorError(.routeNotFound, "no kind declares this webhook"))) }
+        let query = raw.head.uri.drop { $0 != "?" }
+        let request = raw.request(target: webhook.path + query, body: exchange.body)
+        fetch { (service) throws(ActorError) in try await webhook.deliver(request, to: service) }
+    }
+
+    /// Ends a request whose token has expired or been revoked. A short request gets until the next check.
+    func checkToken(of exchange: HTTPExchange) {
+        guard refusal(of: exchange)?.is(.unauthenticated) == true else { return }
+        guard exchange.hasOutlivedToken else {
+            exchange.hasOutlivedToken = true
+            return
+        }
+        exchange.abandon(at: gateway.service)
+        // The connection is closed, so that a late reply cannot be taken for the reply to the next request.
+        answer(HTTPAnswer(.tokenEnded), closing: true)
     }
 
     private func serveMCP(_ exchange: HTTPExchange) throws(ActorError) {

@@ -12,7 +12,9 @@ struct GatewayStopping: Sendable {}
 
 /// Serves the HTTP requests of one connection, one after the other; `HTTPServerPipelineHandler` in front of
 /// it keeps pipelined ones back until their turn.
-final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandler, DeliveryReceiver {
+final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandler, DeliveryReceiver,
+    TokenHolder
+{
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
@@ -36,7 +38,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     let gateway: GatewayContext
-    private let inbox: LoopWorkQueue
+    let inbox: LoopWorkQueue
     private let activity: ActivityHandler
     private(set) var context: ChannelHandlerContext?
     private var phase = Phase.idle
@@ -55,6 +57,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         peer = AccessPass(from: context.remoteAddress, token: nil)
+        if gateway.access.policy.requiresTokens { inbox.tokens.add(self) }
         // Both closures are let go when the connection ends or is upgraded (`handlerRemoved`).
         activity.activity = { [unowned self] unfinished in self.activityNow(unfinished) }
         activity.watch.onClose = { [unowned self] reason in self.deadlinePassed(reason) }
@@ -78,6 +81,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     private func letGo() {
+        inbox.tokens.remove(self)
         if case .answering(let exchange) = phase { exchange.abandon(at: gateway.service) }
         if case .streaming(let stream, _) = phase { stream.end() }
         phase = .closed
@@ -145,9 +149,10 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         do { submit(try exchange.actorRequest(address, verb), exchange) } catch { answer(HTTPAnswer(error)) }
     }
 
-    func isAnswering(_ exchange: HTTPExchange) -> Bool {
-        if case .answering(let current) = phase { current === exchange } else { false }
-    }
+    /// The complete request that waits for its response.
+    var answering: HTTPExchange? { if case .answering(let exchange) = phase { exchange } else { nil } }
+
+    func isAnswering(_ exchange: HTTPExchange) -> Bool { answering === exchange }
 
     func submit(_ request: ActorRequest, _ exchange: HTTPExchange) {
         switch request.operation {
@@ -192,25 +197,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private func askDatabase(of owner: ActorAddress, _ exchange: HTTPExchange) {
         exchange.asksDatabase = true
         submit(exchange, owner, .database(.describe))
-    }
-
-    /// - Parameter scope: what the client must be allowed, for all actors of a kind.
-    func fetch(
-        needing scope: AccessScopes = [], of kind: String? = nil,
-        _ body: @escaping @Sendable (any ActorService) async throws(ActorError) -> Payload
-    ) {
-        let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
-        guard case .answering(let exchange) = phase else { return }
-        Task { [inbox, service = gateway.service, access = gateway.access, pass = exchange.pass] in
-            let result: Result<Payload, ActorError>
-            do throws(ActorError) {
-                if !scope.isEmpty {
-                    try access.admit(pass, for: scope, kind: kind)
-                }
-                result = .success(try await body(service))
-            } catch { result = .failure(error) }
-            inbox.post(.document(result), to: receiver)
-        }
     }
 
     // MARK: Answers
@@ -350,7 +336,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.Subscribing, _ other: ActorAddress?,
         _ verdict: KindVerdict
     ) {
-        guard context != nil else { return }
+        guard isAnswering(exchange) else { return }
         guard !isStopping else { return answer(HTTPAnswer(.stopping)) }
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let stream = EventStream(gateway, inbox, showing: exchange.pass, deliveringTo: receiver)
@@ -376,9 +362,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     private func receive(_ delivery: Delivery, for body: ReplyBody) {
         switch delivery {
-        case .part(body.exchange.number, let part):
-            guard body.pass.isStillGood(at: gateway.access) else { return endStream(.tokenUnknown) }
-            body.append(part)
+        case .part(body.exchange.number, let part): body.append(part)
         case .reply(body.exchange.number, let result):
             body.exchange.token = nil
             switch result {
@@ -393,13 +377,19 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     private func streamWasIdle() {
         guard case .streaming(let body, _) = phase else { return }
-        guard body.pass.isStillGood(at: gateway.access) else { return endStream(.tokenUnknown) }
         if body.acceptsComment { write(EventStream.comment, units: 0) }
+    }
+
+    func checkToken() {
+        if case .answering(let exchange) = phase { return checkToken(of: exchange) }
+        if case .streaming(let body, _) = phase, gateway.access.rejects(body.pass) {
+            endStream(.tokenUnknown)
+        }
     }
 
     private func receive(_ event: EventDelivery, _ id: UInt64, _ pauses: Int) {
         guard case .streaming(let stream as EventStream, _) = phase else { return }
-        guard stream.pass.isStillGood(at: gateway.access) else { return endStream() }
+        guard let event = gateway.access.visiblePart(of: event, to: stream.pass) else { return endStream() }
         switch stream.take(event, id: id, pauses: pauses) {
         case nil: break
         case .over: endStream()

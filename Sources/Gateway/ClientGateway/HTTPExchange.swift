@@ -34,7 +34,11 @@ final class HTTPExchange {
     let isPreflight: Bool
     let declaredBytes: Int?
     private let isMultipart: Bool
-    /// nil unless the request is for `onRequest`.
+    /// The `Host` header may be the result of DNS rebinding, so the caller counts as a stranger.
+    let hasForeignHost: Bool
+    /// The token has ended while the request was open.
+    var hasOutlivedToken = false
+    /// nil unless the request is for `onRequest` or a webhook.
     private(set) var raw: RawExchange?
     /// Empty unless the request is for `/mcp`.
     private(set) var mcpHeaders = HTTPHeaders()
@@ -57,6 +61,9 @@ final class HTTPExchange {
     init(
         number: UInt64, head: HTTPRequestHead, from peer: AccessPass, configuration: GatewayConfiguration
     ) {
+        let head = head.inOriginForm
+        let hostRejection = configuration.hostRejection(of: head)
+        hasForeignHost = hostRejection != nil
         self.number = number
         method = head.method
         requestID = Self.requestID(head.headers)
@@ -82,8 +89,16 @@ final class HTTPExchange {
         do throws(HTTPRoute.Refusal) {
             if isForeign { throw HTTPRoute.Refusal(error: .foreignOrigin) }
             let route = try HTTPRoute(method: head.method.rawValue, uri: head.uri)
+            if let hostRejection, !route.isPublic { throw HTTPRoute.Refusal(error: hostRejection) }
+            switch route {
+            // Their handlers receive the body as it was sent.
+            case .actor(_, .request), .webhook: break
+            default: if let rejection = head.encodingRejection { throw HTTPRoute.Refusal(error: rejection) }
+            }
             self.route = .success(route)
             switch route {
+            case .webhook:
+                (bodyBytesMax, raw) = (configuration.bodyBytesMax, RawExchange(head: head, hidesToken: false))
             case .actor(_, .action), .actor(_, .getOrCreate): bodyBytesMax = configuration.inputBytesMax
             case .actor(_, .request):
                 bodyBytesMax = configuration.inputBytesMax
@@ -393,6 +408,7 @@ struct HTTPAnswer {
         head.headers.add(name: "content-length", value: String(body.count))
         if let exchange { head.headers.add(name: "x-request-id", value: exchange.requestID) }
         if status == .unauthorized { head.headers.add(name: "www-authenticate", value: "Bearer") }
+        if status == .unsupportedMediaType { head.headers.add(name: "accept-encoding", value: "identity") }
         if let retryAfterSeconds { head.headers.add(name: "retry-after", value: String(retryAfterSeconds)) }
         if !allow.isEmpty { head.headers.add(name: "allow", value: allow.joined(separator: ", ")) }
         if status == .upgradeRequired {

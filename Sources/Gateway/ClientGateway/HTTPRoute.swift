@@ -43,6 +43,9 @@ package enum HTTPRoute: Hashable {
     case connect
     /// The Model Context Protocol.
     case mcp
+    /// The caller's name and permissions.
+    case whoami
+    case webhook(kind: String, name: String)
 
     /// A request line that names nothing.
     package struct Refusal: Error, Hashable {
@@ -68,6 +71,13 @@ package enum HTTPRoute: Hashable {
         case ("status", 1): self = try Self.readOnly(.status, method)
         case ("metrics", 1): self = try Self.readOnly(.metrics, method)
         case ("connect", 1): self = try Self.readOnly(.connect, method)
+        case ("whoami", 1): self = try Self.readOnly(.whoami, method)
+        case ("webhooks", 3):
+            guard let kind = segments[1].percentDecoded, let name = segments[2].percentDecoded else {
+                throw Self.nothing
+            }
+            guard method == "POST" else { throw Self.notAllowed(method, ["POST"]) }
+            self = .webhook(kind: kind, name: name)
         case ("mcp", 1):
             guard method == "POST" else { throw Self.notAllowed(method, ["POST"]) }
             self = .mcp
@@ -99,6 +109,15 @@ package enum HTTPRoute: Hashable {
         default:
             guard InspectorPage.all[String(path)] != nil else { throw Self.nothing }
             self = try Self.readOnly(.page(String(path)), method)
+        }
+    }
+
+    /// Whether the route needs no token and accepts any host, because it reveals nothing or checks a proof of
+    /// its own.
+    var isPublic: Bool {
+        switch self {
+        case .health, .webhook, .cluster(.admit), .cluster(.describe): true
+        default: false
         }
     }
 

@@ -34,6 +34,7 @@ final class LoopWorkQueue: Sendable {
     }
 
     let loop: any EventLoop
+    let tokens: TokenWatch
     private struct State {
         var entries: [Entry] = []
         var isClosed = false
@@ -41,7 +42,7 @@ final class LoopWorkQueue: Sendable {
 
     private let state = Mutex(State())
 
-    init(loop: any EventLoop) { self.loop = loop }
+    init(loop: any EventLoop) { (self.loop, tokens) = (loop, TokenWatch(loop: loop)) }
 
     func post(_ delivery: Delivery, to receiver: NIOLoopBound<any DeliveryReceiver>) {
         let isFirst = state.withLock { state in

@@ -6,7 +6,7 @@ import ReplyChannels
 /// A response body that is written while it is produced. It stays on its connection's event loop.
 protocol StreamedBody: AnyObject {
     /// The client's credentials, which are checked again while the response lasts.
-    var pass: AccessPass { get set }
+    var pass: AccessPass { get }
     /// Whether a comment line may be inserted now, to keep an idle connection open.
     var acceptsComment: Bool { get }
     /// Whether the body will end soon, so that a stopping node should wait for it.
@@ -47,7 +47,7 @@ extension ByteBuffer {
 final class ReplyBody: StreamedBody {
     let exchange: HTTPExchange
     let head: HTTPResponseHead
-    var pass: AccessPass
+    let pass: AccessPass
     let hasKnownLength: Bool
     private let service: any ActorService
     private let isRaw: Bool

@@ -11,7 +11,7 @@ import SessionCore
 ///
 /// Frames leave through one buffer with their heads written in place; NIO's frame encoder would pass each of
 /// them through the pipeline by itself.
-final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
+final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, TokenHolder {
     typealias InboundIn = WebSocketFrame
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -82,6 +82,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
             self.flush()
         }
         activity.watch.noteUpgraded()
+        if gateway.access.policy.requiresTokens { inbox.tokens.add(self) }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -98,7 +99,10 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
         context.fireChannelInactive()
     }
 
+    func checkToken() { if pass.hasEnded(at: gateway.access) { close(.tokenIsOver) } }
+
     private func letGo() {
+        inbox.tokens.remove(self)
         let remains = session.end()
         for token in remains.requests { gateway.service.abandon(token) }
         for subscription in remains.subscriptions { gateway.service.unsubscribe(subscription) }
@@ -174,10 +178,12 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
     }
 
     private func perform(_ frame: ClientFrame, bytes: Int) {
-        if case .hello(_, _, let token?) = frame, !session.isGreeted { pass.show(token) }
-        if case .renewToken(let id, let token) = frame, session.isGreeted {
-            return append(gateway.access.renew(&pass, with: token, id: id))
+        if case .hello(_, _, let token) = frame, !session.isGreeted {
+            pass.show(token)
+            awaitsVerdict = gateway.access.awaitKey(
+                for: pass, reply: inbox.verdictHandler(for: self) { _ in })
         }
+        if case .renewToken(let id, let token) = frame, session.isGreeted { return renew(token, id: id) }
         if case .cancel(let id) = frame { channels.removeValue(forKey: id)?.close() }
         switch session.received(frame, bytes: bytes) {
         case .nothing: break
@@ -200,6 +206,14 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
             askForMap(id, .map(after: after, waitMillis: waitMillis))
         case .close(let reason): close(reason)
         }
+    }
+
+    private func renew(_ token: String, id: UInt64) {
+        var renewed = pass
+        renewed.show(token)
+        let then = { [self] (_: KindVerdict) in append(gateway.access.renew(&pass, as: renewed, id: id)) }
+        awaitsVerdict = gateway.access.awaitKey(for: renewed, reply: inbox.verdictHandler(for: self, then))
+        if !awaitsVerdict { then(.notAsked) }
     }
 
     private func prepare(_ request: inout ActorRequest, id: UInt64, from frame: RequestFrame) {
@@ -262,6 +276,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
 
     private func askForMap(_ id: UInt64, _ question: ClusterOperation) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
+        if !gateway.access.rejects(pass) { pass.noteGood() }
         mapQuestions[id] = Task { [inbox, pass, access = gateway.access, cluster = gateway.cluster] in
             let result: Result<Payload, ActorError>
             do throws(ActorError) {
@@ -284,7 +299,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
             session.streams.append(value, position: position, to: id)
         case .part(let id, _): if session.streamOpened(id: id) { append(.opened(id: id)) }
         case .event(let id, let pauses, let event):
-            guard pass.isStillGood(at: gateway.access) else { return close(.tokenIsOver) }
+            guard let event = gateway.access.visiblePart(of: event, to: pass) else {
+                return close(.tokenIsOver)
+            }
             if let ending = event.ending {
                 guard let subscription = session.subscriptions.ended(id: id, pauses: pauses) else { return }
                 gateway.service.unsubscribe(subscription)
@@ -334,7 +351,6 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver {
             switch next {
             case .end(let id, let result): finish(id, result)
             case .value(let id, let frame, let cost):
-                guard pass.isStillGood(at: gateway.access) else { return close(.tokenIsOver) }
                 append(frame)
                 channels[id]?.consumed(cost)
             }

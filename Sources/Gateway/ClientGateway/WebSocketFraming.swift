@@ -72,18 +72,20 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
 
     /// - Parameters:
     ///   - subprotocols: the ones that are spoken, the preferred one first.
-    ///   - origins: whose pages may connect.
+    ///   - configuration: has the origins and hosts that may connect.
     ///   - start: adds the handlers of an upgraded connection; called on its event loop.
     init(
-        path: String, subprotocols: [String], origins: BrowserOrigins,
+        path: String, subprotocols: [String], configuration: GatewayConfiguration,
         start: @escaping @Sendable (any Channel, _ subprotocol: String, _ token: String?) throws -> Void
     ) {
         self.start = start
         self.subprotocols = subprotocols
         handshake = NIOWebSocketServerUpgrader(
             shouldUpgrade: { channel, head in
+                let head = head.inOriginForm
                 let isPath = head.uri == path || head.uri.hasPrefix(path + "?")
-                guard head.method == .GET, isPath, !origins.refuses(head.headers),
+                guard head.method == .GET, isPath, !configuration.origins.refuses(head.headers),
+                    configuration.hostRejection(of: head) == nil,
                     let spoken = Self.choice(head.headers, subprotocols)
                 else { return channel.eventLoop.makeSucceededFuture(nil) }
                 var headers = HTTPHeaders()

@@ -158,6 +158,12 @@ extension ActorError.Code {
     /// A web page called the node from an origin that is not allowed.
     public static let foreignOrigin = Self(
         "request.foreign_origin", 403, "Start the node with `--allow-origin`.")
+    /// A node without authentication was called under a domain name that is not allowed.
+    public static let foreignHost = Self(
+        "request.foreign_host", 403, "Start the node with `--allow-host`, or enable authentication.")
+    /// The request body is compressed.
+    public static let unsupportedEncoding = Self(
+        "request.unsupported_encoding", 415, "Send the body without `Content-Encoding`.")
     /// A request to `/connect` is not a WebSocket upgrade with a supported subprotocol.
     public static let upgradeRequired = Self(
         "request.upgrade_required", 426, "Configure your proxy to forward WebSocket upgrades.")
@@ -194,6 +200,13 @@ extension ActorError.Code {
     public static let tooManyTokens = Self("access.full", 409, "Revoke unused tokens.")
     /// The control plane rejected the token change.
     public static let tokenChangeRefused = Self("access.refused", 409, "Follow the message, then retry.")
+    /// A webhook request's signature is missing, wrong or too old. No actor was created.
+    public static let invalidSignature = Self(
+        "webhook.invalid_signature", 400,
+        "Check the signing secret and the node's clock, and make sure that no proxy changes the body.")
+    /// The webhook's signing secret is empty or malformed, so it rejects every request.
+    public static let webhookUnconfigured = Self(
+        "webhook.unconfigured", 503, "Restart the node with the provider's signing secret.")
     /// The node has too many pending requests or too large a backlog.
     public static let nodeOverloaded = Self(
         "node.overloaded", 429, retry: .after(seconds: 1),

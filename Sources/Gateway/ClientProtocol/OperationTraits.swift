@@ -58,13 +58,16 @@ extension ActorRequest.Operation {
             .init("action", .call, .creates, .needsIdentity, needsCode: true, reply: .singleOrStreamed)
         case .http: .init("request", .call, .creates, .needsIdentity, needsCode: true, reply: .streamed)
         case .send, .request: .init("send", .call, .creates, .needsIdentity, needsCode: true)
-        case .describe, .history, .previousHistory, .savedRun, .firings, .contents:
+        case .describe: .init("read", .follow, .never, .readOnly)
+        case .history, .previousHistory, .savedRun, .firings, .contents:
             .init("read", .read, .never, .readOnly)
         case .readStream: .init("read stream", .call, .never, .readOnly, reply: .streamed)
         case .awaitRun: .init("await", .call, .watches, .readOnly)
         case .destroy: .init("destroy", .operate, .wakes, .needsIdentity)
         case .steer(let command):
-            .init(command.name, .operate, .wakes, command.isIdempotent ? .idempotent : .needsIdentity)
+            .init(
+                command.name, command.name == "cancel" ? .cancel : .operate, .wakes,
+                command.isIdempotent ? .idempotent : .needsIdentity)
         case .database(let request):
             switch request.command {
             case .describe: .init("database describe", .read, .wakes, .readOnly)

@@ -1,228 +1,37 @@
 import AccessCore
 import Apus
-import CApusGuests
 import ClientProtocol
-import DequeModule
 import Logging
-import Synchronization
 
-/// Runs the `authorize` of one kind on a thread of its own, so that a trap or an endless loop in it refuses a
-/// request and stops neither connections nor shards. The threads end when no request comes.
-///
-/// An asynchronous `authorize` runs on the same thread between its suspension points, with the same
-/// protection.
-package final class Authorizer: Sendable {
-    private struct Question: Sendable {
-        var caller: Caller
-        var request: AccessRequest
-        var reply: @Sendable (ActorError?) -> Void
-        /// The next piece of an asynchronous decision; nil for a new question.
-        var job: (UnownedJob, Decision)?
-    }
-
-    /// One call of an asynchronous `authorize`, and the executor of its task.
-    private final class Decision: TaskExecutor {
-        private let authorizer: Authorizer
-        private let question: Question
-        /// nil once the question is answered.
-        private let tasks = Mutex<[Task<Void, Never>]?>([])
-
-        init(_ question: Question, _ authorizer: Authorizer) {
-            (self.question, self.authorizer) = (question, authorizer)
-        }
-
-        func start(_ rule: @escaping @Sendable (Caller, AccessRequest) async throws -> Bool) {
-            let decision = Task(executorPreference: self) { [self] in
-                do {
-                    finish(try await rule(question.caller, question.request) ? nil : authorizer.rejection)
-                } catch let error as ActorError { finish(error) } catch {
-                    finish(authorizer.failure, because: "failed: \(error)")
-                }
-            }
-            let timer = Task { [self] in
-                guard (try? await Task.sleep(for: authorizer.timeout)) != nil else { return }
-                finish(authorizer.failure, because: "took longer than \(authorizer.timeout)")
-            }
-            // The task cannot have finished: its first job waits for this thread.
-            tasks.withLock { $0? = [timer, decision] }
-        }
-
-        func enqueue(_ job: consuming ExecutorJob) {
-            var next = question
-            (next.job, next.reply) = ((UnownedJob(job), self), { self.finish($0) })
-            authorizer.enqueue(next)
-        }
-
-        private func finish(_ rejection: ActorError?, because problem: String? = nil) {
-            guard let tasks = tasks.withLock({ $0.take() }) else { return }
-            if let problem { authorizer.logger.error("`authorize` of \(authorizer.kind) \(problem)") }
-            question.reply(rejection)
-            tasks.first?.cancel()
-            // Cancellation handlers are user code, which must not run on the caller's thread.
-            if problem != nil, let decision = tasks.last { Canceller.shared.cancel(decision) }
-        }
-    }
-
-    private enum Verdict {
-        case decided(ActorError?)
-        /// A `Decision` sends the reply.
-        case pending
-    }
-
-    private struct State {
-        /// The first one is being decided. A connection has one here at most.
-        var questions = Deque<Question>()
-        var answered: UInt64 = 0
-        /// nil: no thread runs.
-        var worker: Worker?
-        /// Threads that were given up and have not come back, by the name of the caller.
-        var lost: [String?: Int] = [:]
-    }
-
-    private final class Worker: Sendable {
-        let parker = Parker()
-        /// The description of the thread. A thread that is lost keeps its worker.
-        let thread = Atomic<UInt>(0)
-
-        deinit { apus_guest_free(.init(bitPattern: thread.load(ordering: .acquiring))) }
-
-        var trap: Trap? {
-            UnsafeMutablePointer<apus_guest_thread>(bitPattern: thread.load(ordering: .acquiring))
-                .flatMap { $0.pointee.signal == 0 ? nil : Trap(of: $0) }
-        }
-    }
-
-    private static let lostByCallerMax = 3
-    private static let lostMax = 32
-    private static let tickMicros: UInt64 = 20_000
-    /// How long one decision may take. Ticks are counted, so a pause of the process refuses nobody.
-    private static let ticksMax = 50
-
-    private let kind: String
+/// Runs the `authorize` of one kind. A trap or an endless loop in it rejects only the current request.
+package struct Authorizer: Sendable {
     private let rule: AuthorizeRule
-    private let logger: Logger
-    private let timeout: Duration
-    private let state = Mutex(State())
+    private let rejection: ActorError
+    private let runner: HookRunner
 
     /// - Parameter timeout: the limit for an asynchronous decision.
     /// - Returns: nil for a kind without `authorize`.
     package init?(_ kind: any ActorKindDefinition, logger: Logger, timeout: Duration = .seconds(5)) {
         guard let rule = kind.authorize else { return nil }
-        (self.kind, self.rule, self.logger, self.timeout) = (kind.name, rule, logger, timeout)
-        apus_guests_install()
+        self.rule = rule
+        rejection = ActorError(
+            .forbidden, "kind \(kind.name) does not authorize this caller to make this request")
+        let name = "`authorize` of \(kind.name)"
+        let failure = ActorError(.forbidden, "\(name) failed; see the node's log for details")
+        runner = HookRunner(name: name, failure: failure, logger: logger, timeout: timeout)
     }
 
-    /// - Parameter reply: called once, on any thread, with the refusal or nil.
+    /// - Parameter reply: called once, on any thread, with the rejection or nil.
     package func ask(
         _ caller: Caller, _ request: AccessRequest, _ reply: @escaping @Sendable (ActorError?) -> Void
     ) {
-        enqueue(Question(caller: caller, request: request, reply: reply))
-    }
-
-    private func enqueue(_ question: Question) {
-        state.withLock { state in
-            state.questions.append(question)
-            if let worker = state.worker { worker.parker.unpark() } else { state.worker = startWorker() }
-        }
-    }
-
-    private func startWorker() -> Worker {
-        let worker = Worker()
-        Thread.start(name: "apus-authorize") { self.work(worker) }
-        Thread.start(name: "apus-authorize") { self.watch(worker) }
-        return worker
-    }
-
-    private func work(_ worker: Worker) {
-        guard let thread = apus_guest_register() else { return }
-        apus_guest_keep_reserve(thread)
-        defer { apus_guest_retire(thread) }
-        worker.thread.store(UInt(bitPattern: thread), ordering: .releasing)
-        while let (next, lost) = state.withLock({ $0.worker === worker ? ($0.questions.first, $0.lost) : nil }
-        ) {
-            guard let next else {
-                worker.parker.park(micros: nil)
-                continue
+        let work: HookRunner.Work =
+            switch rule {
+            case .synchronous(let allows):
+                .synchronous { if try !allows(caller, request) { throw rejection } }
+            case .asynchronous(let allows):
+                .asynchronous { if try await !allows(caller, request) { throw rejection } }
             }
-            let isBarred =
-                lost[next.caller.name, default: 0] >= Self.lostByCallerMax
-                || lost.values.reduce(0, +) >= Self.lostMax
-            let verdict = isBarred ? .decided(failure) : decide(next, on: thread)
-            let answered = state.withLock { state -> Question? in
-                guard state.worker === worker else {
-                    // It was slow, and has cost no thread after all.
-                    let count = state.lost[next.caller.name, default: 0]
-                    state.lost[next.caller.name] = count > 1 ? count - 1 : nil
-                    return nil
-                }
-                state.answered += 1
-                return state.questions.popFirst()
-            }
-            if case .decided(let rejection) = verdict { answered?.reply(rejection) }
-        }
-    }
-
-    private func decide(
-        _ question: Question, on thread: UnsafeMutablePointer<apus_guest_thread>
-    ) -> Verdict {
-        thread.pointee.visit = 1
-        defer { thread.pointee.visit = 0 }
-        do {
-            switch (rule, question.job) {
-            case (.synchronous(let rule), _):
-                return .decided(try rule(question.caller, question.request) ? nil : rejection)
-            case (.asynchronous(let rule), nil): Decision(question, self).start(rule)
-            case (.asynchronous, let (job, decision)?):
-                job.runSynchronously(on: decision.asUnownedTaskExecutor())
-            }
-            return .pending
-        } catch let error as ActorError { return .decided(error) } catch {
-            // The description of an error is users' code, the log is not.
-            let text = "\(error)"
-            thread.pointee.visit = 0
-            logger.error("`authorize` of \(kind) failed: \(text)")
-            return .decided(failure)
-        }
-    }
-
-    /// Ends a worker that has trapped, is stuck, or has had nothing to do for as long.
-    private func watch(_ worker: Worker) {
-        let pause = Parker()
-        var (seen, ticks) = ((UInt64.max, true), 0)
-        while true {
-            pause.park(micros: Self.tickMicros)
-            let trap = worker.trap
-            let (isOver, question) = state.withLock { state -> (Bool, Question?) in
-                let now = (state.answered, state.questions.isEmpty)
-                (seen, ticks) = (now, now == seen ? ticks + 1 : 0)
-                guard trap != nil || ticks >= Self.ticksMax else { return (false, nil) }
-                let question = state.questions.popFirst()
-                if let question { state.lost[question.caller.name, default: 0] += 1 }
-                state.worker = state.questions.isEmpty ? nil : startWorker()
-                return (true, question)
-            }
-            guard isOver else { continue }
-            guard let question else { return worker.parker.unpark() }
-            let located = trap?.located()
-            let loss = located.map(GuestLoss.trapped) ?? .held(.microseconds(Self.tickMicros) * Self.ticksMax)
-            logger.critical("`authorize` of \(kind) \(loss.description)")
-            if let trap, trap.isFatal { apus_guest_end_process(trap.signal) }
-            if trap == nil,
-                let thread = UnsafePointer<apus_guest_thread>(
-                    bitPattern: worker.thread.load(ordering: .acquiring))
-            {
-                apus_guest_yield_processor(thread)
-            }
-            return question.reply(failure)
-        }
-    }
-
-    private var rejection: ActorError {
-        ActorError(.forbidden, "kind \(kind) does not authorize this caller to make this request")
-    }
-
-    private var failure: ActorError {
-        ActorError(
-            .forbidden, "`authorize` of \(kind) failed; see the node's log for details")
+        runner.run(work, for: caller.name, reply: reply)
     }
 }

@@ -40,9 +40,12 @@ extension AccessGate {
             text.object { text in
                 text.member("tokens") { text in
                     text.array { text in
-                        for grant in grants { text.element { Self.write(grant, to: &$0) } }
+                        for grant in grants where !grant.scopes.isEmpty {
+                            text.element { Self.write(grant, to: &$0) }
+                        }
                     }
                 }
+                Self.write(revocations: grants.filter { $0.scopes.isEmpty && $0.isGood(at: now) }, to: &text)
             }
         case .create:
             let token = AccessToken.make()
@@ -50,8 +53,18 @@ extension AccessGate {
             guard (register.book?.found(by: grant.name) ?? []).allSatisfy({ !$0.isGood(at: now) }) else {
                 throw .validation("token \"\(grant.name)\" already exists; revoke it first", field: "name")
             }
+            guard jwtCallers == nil || !grant.name.hasPrefix(Claims.namePrefix) else {
+                throw .validation(
+                    "names that begin with \(Claims.namePrefix) are reserved for JWTs", field: "name")
+            }
             try await register.add(grant)
             Self.write(grant, token, to: &text)
+        case .revoke(let name) where jwtCallers != nil && name.hasPrefix(Claims.namePrefix):
+            let subject = String(name.dropFirst(Claims.namePrefix.count))
+            try await register.add(JWTCallers.revocation(of: subject, at: now))
+            text.object { text in
+                text.member("message") { $0.string("all JWTs issued until now for \(subject) are revoked") }
+            }
         case .revoke(let name):
             let found = register.book?.found(by: name) ?? []
             guard !found.isEmpty else {
@@ -64,6 +77,13 @@ extension AccessGate {
             }
         }
         return Payload(text.bytes)
+    }
+
+    private static func write(revocations: [AccessGrant], to text: inout JSONText) {
+        guard !revocations.isEmpty else { return }
+        text.member("revocations") { text in
+            text.array { text in for entry in revocations { text.element { write(entry, to: &$0) } } }
+        }
     }
 
     private static func write(_ grant: AccessGrant, _ token: String? = nil, to text: inout JSONText) {
@@ -111,13 +131,13 @@ extension AccessGate {
             guard let scope = AccessScopes(name: name) else {
                 throw .validation(
                     "unknown scope \"\(name.prefix(40))\"; expected one of: "
-                        + AccessScopes.all.names.joined(separator: ", "), field: "may")
+                        + AccessScopes.allNames.joined(separator: ", "), field: "may")
             }
             scopes.formUnion(scope)
         }
         guard !scopes.isEmpty else {
             throw .validation(
-                "a token needs at least one scope: \(AccessScopes.all.names.joined(separator: ", "))",
+                "a token needs at least one scope: \(AccessScopes.allNames.joined(separator: ", "))",
                 field: "may")
         }
         var keys: [KeyPattern] = []

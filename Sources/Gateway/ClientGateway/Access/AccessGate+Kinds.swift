@@ -20,7 +20,7 @@ extension AccessGate {
         reply: @autoclosure () -> @Sendable (KindVerdict) -> Void
     ) -> Bool {
         guard let authorizer = policy.authorizers[actor.kind.name], let operation,
-            let caller = try? caller(pass), case let scope = operation == .read ? AccessScopes.read : .call,
+            let caller = try? caller(pass), case let scope = operation.scope(for: caller),
             !caller.isAboveKinds(for: scope), caller.may(scope, at: actor)
         else { return false }
         let reply = reply()
@@ -69,9 +69,16 @@ extension AccessRequest.Operation {
             // The actor rejects an input without a name.
             let name = (try? JSONSlice.members(of: bytes.span))?["name"]?.string(in: bytes.span)
             self = .subscribe(event: name ?? "")
-        case _ where operation.traits.scope == .read: self = .read
+        case _ where operation.traits.scope == .cancel: self = .cancelRun
+        case _ where [.read, .follow].contains(operation.traits.scope): self = .read
         default: return nil
         }
+    }
+
+    /// The narrowest scope with which the caller could perform the operation.
+    fileprivate func scope(for caller: Caller) -> AccessScopes {
+        if self == .cancelRun, caller.scopes.allow(.cancel) { return .cancel }
+        return self == .read ? .follow : .call
     }
 
     init(event: String) { self = event == ClientWire.changes ? .read : .subscribe(event: event) }

@@ -9,11 +9,13 @@ import TimeAndChance
 final class AccessGate: Sendable {
     let policy: AccessPolicy
     let register: any AccessRegister
+    let jwtCallers: JWTCallers?
     private let callers = Mutex(RateTable<[UInt8]>())
     private let actors = Mutex(RateTable<ActorAddress>())
 
     init(_ policy: AccessPolicy, _ register: any AccessRegister) {
         (self.policy, self.register) = (policy, register)
+        jwtCallers = policy.jwtVerifier.map(JWTCallers.init)
     }
 
     var now: Timestamp { Timestamp(rawValue: AuditTrail.now) }
@@ -26,16 +28,51 @@ final class AccessGate: Sendable {
         guard let digest = pass.digest else { throw .tokenNeeded }
         if digest == operatorDigest { return Caller(operator: "operator") }
         guard let book = register.book else { throw .tokensUnread }
+        if let jwt = pass.jwt {
+            guard let jwtCallers else { throw .jwtDisabled }
+            return try jwtCallers.caller(jwt, book, now: now)
+        }
         guard let grant = book[digest], grant.isGood(at: now) else { throw .tokenUnknown }
         return Caller(grant)
     }
 
+    /// Whether the pass has a JWT whose signing key the node has not loaded.
+    func lacksKey(for pass: AccessPass) -> Bool {
+        pass.jwt.flatMap { jwtCallers?.lacksKey(for: $0) } ?? false
+    }
+
+    /// Reloads the keys of a JWT's issuer if the token's key is unknown.
+    /// - Returns: false if `reply` will not be called.
+    func awaitKey(for pass: AccessPass, reply: @autoclosure () -> @Sendable (KindVerdict) -> Void) -> Bool {
+        guard lacksKey(for: pass), let jwt = pass.jwt, let jwtCallers else { return false }
+        let reply = reply()
+        jwtCallers.reloadKeys(for: jwt) { reply(.notAsked) }
+        return true
+    }
+
+    /// Whether the token is invalid, as opposed to not being checkable at the moment.
+    func rejects(_ pass: AccessPass) -> Bool {
+        do throws(ActorError) { _ = try caller(pass) } catch { return error.is(.unauthenticated) }
+        return false
+    }
+
+    /// The part of an event that a subscriber may see; nil if its token has ended.
+    func visiblePart(of event: EventDelivery, to pass: AccessPass) -> EventDelivery? {
+        guard event.event == ClientWire.changes, event.ending == nil else { return event }
+        guard let caller = try? caller(pass) else { return nil }
+        var event = event
+        if !caller.scopes.contains(.read) { event.payload = FollowerView.changes(event.payload) }
+        return event
+    }
+
     /// Lets somebody do something, or says why not.
-    /// - Parameter kind: what a listing is limited to.
+    /// - Parameters:
+    ///   - kind: what a listing is limited to.
+    ///   - operation: for the `call` scope, which a JWT can restrict to certain operations.
     @discardableResult
     func admit(
         _ pass: AccessPass, for scope: AccessScopes, at actor: ActorAddress? = nil, kind: String? = nil,
-        verdict: KindVerdict = .notAsked
+        operation: AccessRequest.Operation? = nil, verdict: KindVerdict = .notAsked
     ) throws(ActorError) -> Caller {
         let caller = try caller(pass)
         // Before the refusal, or refusals would cost nothing.
@@ -43,6 +80,7 @@ final class AccessGate: Sendable {
         guard caller.may(scope, at: actor, kind: kind) else {
             throw policy.operatorDigest == nil ? .strangersOperate : .outOfScope(scope, caller)
         }
+        if scope == .call, actor != nil, !caller.mayCall(operation) { throw .operationExcluded(operation) }
         if let actor, kindDecides(about: caller, for: scope, at: actor) {
             switch verdict {
             case .allowed: break
@@ -60,7 +98,8 @@ final class AccessGate: Sendable {
         _ pass: AccessPass, toEvents event: String, of actor: ActorAddress, verdict: KindVerdict
     ) throws(ActorError) {
         // What has changed is what a look would show.
-        try admit(pass, for: event == ClientWire.changes ? .read : .call, at: actor, verdict: verdict)
+        let scope: AccessScopes = event == ClientWire.changes ? .follow : .call
+        try admit(pass, for: scope, at: actor, operation: .init(event: event), verdict: verdict)
     }
 
     /// Whether `admit` would refuse a caller for coming too often.
@@ -71,6 +110,8 @@ final class AccessGate: Sendable {
 
     private func limit(of caller: Caller, _ pass: AccessPass) -> (key: [UInt8], rate: Int)? {
         guard let rate = caller.rate ?? policy.callerRate, !caller.isOperator else { return nil }
+        // A user must not get a new allowance with each new JWT.
+        if let claims = caller.claims { return (Array(claims.callerName.utf8), rate) }
         // Where nobody is asked for a token, anybody can make up another one each time.
         return (policy.operatorDigest == nil ? pass.address : pass.digest ?? pass.address, rate)
     }
@@ -89,17 +130,14 @@ final class AccessGate: Sendable {
 }
 
 /// What a connection has shown of who it is.
-struct AccessPass: Hashable, Sendable {
-    /// How long a connection to which events go is believed without another look.
-    private static let trust = TimeAmount.seconds(1)
-
+struct AccessPass: Sendable {
     /// Whether the connection comes from the node's own machine.
     var isLocal: Bool
     /// Of the machine at the other end, or of its network, where everybody has as many as he likes.
     let address: [UInt8]
     /// Of its token.
     private(set) var digest: [UInt8]?
-    private var trustedUntil = NIODeadline.uptimeNanoseconds(0)
+    private(set) var jwt: PresentedJWT?
 
     /// - Parameter token: as a header has it; one that is no token is unknown.
     init(from address: SocketAddress?, token: String?) {
@@ -111,6 +149,7 @@ struct AccessPass: Hashable, Sendable {
     mutating func show(_ token: String?) {
         guard let token else { return }
         digest = token.utf8.count > AccessToken.charactersMax ? [] : AccessToken.digest(of: token)
+        jwt = PresentedJWT(token, digest: digest ?? [])
     }
 
     private var wasGood = false
@@ -119,16 +158,10 @@ struct AccessPass: Hashable, Sendable {
     mutating func noteGood() { wasGood = true }
 
     /// Whether an error says that what was good is not any more.
-    func hasExpired(by error: ActorError) -> Bool { wasGood && error == .tokenUnknown }
+    func hasExpired(by error: ActorError) -> Bool { wasGood && error.is(.unauthenticated) }
 
-    /// Whether a token that was good at the beginning has been neither revoked nor expired.
-    mutating func isStillGood(at gate: AccessGate) -> Bool {
-        guard gate.policy.operatorDigest != nil else { return true }
-        let now = NIODeadline.now()
-        if now < trustedUntil { return true }
-        trustedUntil = now + Self.trust
-        return (try? gate.caller(self)) != nil
-    }
+    /// Whether a token that was valid has since expired or been revoked.
+    func hasEnded(at gate: AccessGate) -> Bool { wasGood && gate.rejects(self) }
 
     private static func bytes(_ address: SocketAddress?) -> [UInt8] {
         // Where a socket's address has the machine: behind the family and the port, and with IPv6 a label.

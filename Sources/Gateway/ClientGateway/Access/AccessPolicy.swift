@@ -18,6 +18,13 @@ public struct AccessPolicy: Sendable {
     package var authorizers:
         [String: @Sendable (Caller, AccessRequest, @escaping @Sendable (ActorError?) -> Void) -> Void] = [:]
 
+    /// The names under which a node without authentication may be called.
+    public var hosts = AllowedHosts()
+    /// nil: only stored tokens are accepted.
+    package var jwtVerifier: (any JWTVerifier)?
+    /// Whether authentication is enabled.
+    public var requiresTokens: Bool { operatorDigest != nil }
+
     public init() {}
 
     /// From now on every request needs a token. This one lets its holder do everything.
@@ -69,6 +76,11 @@ extension ActorError {
         .rateLimited, "rate limit exceeded for this actor; try again in a second")
     static let tokenUnknown = ActorError(
         .unauthenticated, "the token is invalid, expired or revoked")
+    static let tokenEnded = ActorError(
+        .unauthenticated, "the token expired or was revoked during the request, which may have been executed")
+    static let jwtDisabled = ActorError(
+        .unauthenticated,
+        "the node does not accept JWTs; start it with --jwks-url, --jwt-secret-file or --jwt-public-key-file")
     static let strangersOperate = ActorError(
         .forbidden,
         """
@@ -76,8 +88,14 @@ extension ActorError {
         --operator-token-file, or with --open on a private network
         """)
 
+    static func operationExcluded(_ operation: AccessRequest.Operation?) -> ActorError {
+        let name = operation.map { "\"\($0.permission.prefix(100))\"" } ?? "this request"
+        return ActorError(.forbidden, "the token's operations do not include \(name)")
+    }
+
     static func outOfScope(_ scope: AccessScopes, _ caller: Caller) -> ActorError {
-        let missing = scope.subtracting(caller.scopes).names
+        let wider = ["follow": "read or follow", "cancel": "operate or cancel"]
+        let missing = caller.scopes.allow(scope) ? [] : scope.names.map { wider[$0] ?? $0 }
         return ActorError(
             .forbidden,
             missing.isEmpty

@@ -6,7 +6,7 @@ import CApusOpenSSL
 public enum AccessToken {
     /// A shorter one can be guessed.
     public static let charactersMin = 16
-    static let charactersMax = 512
+    static let charactersMax = VerifiedJWT.bytesMax
 
     /// A text that nobody can guess.
     static func make() -> String {

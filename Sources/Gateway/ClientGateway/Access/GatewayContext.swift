@@ -33,9 +33,17 @@ final class GatewayContext: Sendable {
         var request = request
         if case .key = request.identity { request.caller = try access.caller(pass).identity }
         let scope = request.operation.traits.scope
-        guard scope == .operate, let trail = configuration.audit else {
-            let caller = try access.admit(pass, for: scope, at: request.target, verdict: verdict)
+        let operation = AccessRequest.Operation(request.operation)
+        guard scope == .operate || scope == .cancel, let trail = configuration.audit else {
+            let caller = try access.admit(
+                pass, for: scope, at: request.target, operation: operation, verdict: verdict)
+            for webhook in configuration.webhooks {
+                if let rejection = webhook.rejection(of: request, from: caller) { throw rejection }
+            }
             request.identify(caller)
+            if scope == .follow, !caller.scopes.contains(.read) {
+                return service.submit(request) { reply($0.map(FollowerView.reply)) }
+            }
             let mayLook =
                 caller.may(.read, at: request.target)
                 && !access.kindDecides(about: caller, for: .read, at: request.target)
@@ -45,7 +53,7 @@ final class GatewayContext: Sendable {
             by: try access.caller(pass).name ?? "", from: address(), command: request.operation.traits.name,
             actor: "\(request.target)")
         do throws(ActorError) {
-            request.identify(try access.admit(pass, for: scope, at: request.target))
+            request.identify(try access.admit(pass, for: scope, at: request.target, verdict: verdict))
         } catch {
             entry.error = error
             trail.add(entry)
@@ -110,9 +118,9 @@ final class GatewayContext: Sendable {
 
 extension GatewayContext {
     /// `GET /cluster`, of which strangers hear only whether the node is a member.
-    func describeCluster(to pass: AccessPass) async throws(ActorError) -> Payload {
+    func describeCluster(to pass: AccessPass?) async throws(ActorError) -> Payload {
         let whole = try await cluster.perform(.describe, .null)
-        let isTrusted = (try? access.caller(pass))?.may(.cluster, at: nil) ?? false
+        let isTrusted = (try? pass.map(access.caller))?.may(.cluster, at: nil) ?? false
         guard !isTrusted else { return whole }
         let isMember = try? JSONSlice.members(of: whole.bytes.span)["member"]?.boolean(in: whole.bytes.span)
         return Payload("{\"member\":\(isMember == true)}")
@@ -124,5 +132,11 @@ extension ActorRequest {
     fileprivate mutating func identify(_ caller: Caller) {
         context = RequestContext(
             name: caller.name, scopes: caller.scopes, connection: context?.connection, trace: context?.trace)
+        context?.claims = caller.claims
+        // The run's record of commands must not show a name that the client has chosen.
+        if case .steer(var steering) = operation, let name = caller.name {
+            steering.by = name
+            operation = .steer(steering)
+        }
     }
 }

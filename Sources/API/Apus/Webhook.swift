@@ -1,0 +1,115 @@
+import ApusIdentifiers
+import ClientProtocol
+
+/// A route at `/webhooks/{kind}/{name}` that turns a provider's signed requests into queue messages.
+///
+/// The node checks the signature before it runs your code or creates an actor, and needs no access token.
+///
+/// ```swift
+/// var webhooks: [Webhook<Self>] {
+///     [
+///         Webhook("stripe", to: \.payments, signature: .stripe(secrets: [secret])) { request in
+///             let event = try request.decode(StripeEvent.self)
+///             return WebhookMessage(event.payment, key: [event.customer], eventID: event.id)
+///         }
+///     ]
+/// }
+/// ```
+public struct Webhook<Definition: DurableActor>: Sendable {
+    let name: String
+    let route: @Sendable (ActorKind) throws -> WebhookRoute
+
+    /// Declares a webhook.
+    /// - Parameters:
+    ///   - name: The last segment of the route's path.
+    ///   - queue: The queue that receives the messages.
+    ///   - signature: How the provider signs its requests.
+    ///   - acceptsClients: Whether clients without the `operate` scope may also send to the queue. By default
+    ///     they may not, because they could forge events.
+    ///   - handler: Returns the message for a correctly signed request, or `nil` to ignore the event. It runs
+    ///     outside any actor, for at most five seconds.
+    public init<Body, Reply>(
+        _ name: String, to queue: any KeyPath<Definition.Queues, QueueOf<Body, Reply>> & Sendable,
+        signature: WebhookSignature, acceptsClients: Bool = false,
+        _ handler: @escaping @Sendable (ActorHTTPRequest) async throws -> WebhookMessage<Body>?
+    ) {
+        self.name = name
+        route = { kind in
+            WebhookRoute(
+                kind: kind, name: name, queue: try DeclarationTable<Definition.Queues>.shared.name(queue),
+                scheme: signature.scheme, acceptsClients: acceptsClients
+            ) { raw in
+                let request = try ActorHTTPRequest(raw)
+                guard try await signature.check?(request) ?? true else {
+                    throw ActorError(.invalidSignature, "the request's signature is invalid")
+                }
+                return try await handler(request)?.erased()
+            }
+        }
+    }
+}
+
+/// The message that a webhook delivers, and the actor that receives it.
+public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
+    public var body: Body
+    /// The key of the actor, which is created if it does not exist.
+    public var key: [String]
+    /// The provider's ID of the event. An actor receives each ID once within seven days.
+    public var eventID: String
+
+    public init(_ body: Body, key: [String], eventID: String) {
+        (self.body, self.key, self.eventID) = (body, key, eventID)
+    }
+
+    fileprivate func erased() throws -> WebhookRoute.Message {
+        // Events without an ID would all count as duplicates of the first.
+        guard !eventID.isEmpty else { throw ActorError.validation("the event ID is empty", field: "eventID") }
+        let actorKey: ActorKey
+        do { actorKey = try ActorKey(key) } catch { throw ActorError.validation("\(error)", field: "key") }
+        return .init(key: actorKey, body: Payload(try PayloadCoding.encode(body)), eventID: eventID)
+    }
+}
+
+/// The way in which a provider signs its webhook requests.
+///
+/// A request is valid if it matches any of the secrets, so you can rotate them. Empty secrets never match.
+public struct WebhookSignature: Sendable {
+    fileprivate var scheme: SignatureScheme?
+    fileprivate var check: (@Sendable (ActorHTTPRequest) async throws -> Bool)?
+
+    /// The `Stripe-Signature` header, whose timestamp must be within five minutes of the node's clock.
+    public static func stripe(secrets: [String]) -> Self { Self(scheme: .init(.stripe, secrets: secrets)) }
+
+    /// The Standard Webhooks headers, or their `svix-` forms, with a timestamp within five minutes.
+    public static func standardWebhooks(secrets: [String]) -> Self {
+        Self(scheme: .init(.standardWebhooks, secrets: secrets))
+    }
+
+    /// GitHub's `X-Hub-Signature-256` header.
+    public static func github(secrets: [String]) -> Self {
+        hmacSHA256(header: "X-Hub-Signature-256", prefix: "sha256=", secrets: secrets)
+    }
+
+    /// A header with the HMAC-SHA256 of the body, in hexadecimal or base64, after an optional prefix.
+    public static func hmacSHA256(header: String, prefix: String = "", secrets: [String]) -> Self {
+        Self(scheme: .init(.header(name: header, prefix: prefix), secrets: secrets))
+    }
+
+    /// Your own check, which returns whether the request is authentic. It receives requests from anyone.
+    public static func custom(_ check: @escaping @Sendable (ActorHTTPRequest) async throws -> Bool) -> Self {
+        Self(check: check)
+    }
+}
+
+extension KindDefinition {
+    func webhookRoutes() throws -> [WebhookRoute] {
+        var names: Set<String> = []
+        return try definition.webhooks.map { webhook in
+            guard !webhook.name.isEmpty, names.insert(webhook.name).inserted else {
+                throw ActorError.badRequest(
+                    "\(name): the webhook name \"\(webhook.name)\" is empty or used twice")
+            }
+            return try webhook.route(try ActorKind(name))
+        }
+    }
+}

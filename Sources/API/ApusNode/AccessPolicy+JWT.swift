@@ -1,0 +1,34 @@
+import ClientGateway
+import JWTAuthentication
+import Logging
+
+@_exported import struct JWTAuthentication.JWTIssuer
+
+#if JWT
+import ApusHTTP
+#endif
+
+extension AccessPolicy {
+    /// Accepts the tokens of these issuers in addition to stored tokens.
+    mutating func accept(_ issuers: [JWTIssuer], logger: Logger) async throws(InvalidJWTIssuer) {
+        guard !issuers.isEmpty else { return }
+        guard requiresTokens else {
+            throw InvalidJWTIssuer("JWTs need authentication to be enabled; add --operator-token-file FILE")
+        }
+        jwtVerifier = try await TrustedIssuers(issuers, logger: logger, download: Self.download)
+    }
+
+    private static func download(_ url: String) async throws -> [UInt8] {
+        #if JWT
+        var call = HTTPCall("GET", url)
+        (call.timeout, call.answerBytesMax) = (.seconds(5), 256 << 10)
+        // A redirect could lead from https to http.
+        call.followsRedirects = false
+        let answer = try await HTTP.send(call)
+        guard answer.status == 200 else { throw InvalidJWTIssuer("the response has status \(answer.status)") }
+        return answer.body
+        #else
+        throw InvalidJWTIssuer("the JWT trait is disabled")
+        #endif
+    }
+}

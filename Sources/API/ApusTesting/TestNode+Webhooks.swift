@@ -1,0 +1,33 @@
+import Apus
+import ClientGateway
+import ClientProtocol
+import Foundation
+
+extension TestNode {
+    /// Sends a request to a webhook, signed with the webhook's first secret.
+    ///
+    /// ```swift
+    /// try await node.sendWebhook("stripe", of: \.customer, body: #"{"id": "evt_1"}"#)
+    /// ```
+    /// - Parameters:
+    ///   - name: The webhook's name.
+    ///   - kind: The kind that declares it.
+    ///   - body: The request body.
+    ///   - headers: Further headers. A signature header replaces the generated one.
+    /// - Throws: The `ActorError` that the provider would receive.
+    public func sendWebhook<Definition: DurableActor>(
+        _ name: String, of kind: KeyPath<R, Definition>, body: String, headers: [String: String] = [:]
+    ) async throws {
+        let kind = try RegistryTable<R>.shared.name(of: kind)
+        guard let route = webhooks.first(where: { $0.kind.name == kind && $0.name == name }) else {
+            throw ActorError(.routeNotFound, "kind \(kind) declares no webhook \"\(name)\"")
+        }
+        let signature = route.scheme?.headers(
+            signing: Array(body.utf8), now: UInt64(Date().timeIntervalSince1970))
+        let request = RawRequest(
+            method: "POST", target: route.path,
+            headers: headers.map { RawHeader($0, $1) } + (signature ?? []),
+            body: Array(body.utf8))
+        _ = try await route.deliver(request, to: living)
+    }
+}

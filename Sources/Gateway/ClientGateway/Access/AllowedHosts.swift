@@ -1,0 +1,32 @@
+/// The names under which a node without authentication may be called.
+///
+/// With DNS rebinding, a web page points its own domain at the node and becomes same-origin with it. The
+/// request's `Host` header still has that domain, so the node accepts only names that nobody can register.
+public struct AllowedHosts: Hashable, Sendable {
+    private static let privateSuffixes = [".localhost", ".local", ".internal", ".home.arpa", ".svc"]
+
+    private var names: Set<String> = []
+
+    /// Allows IP addresses, names without a dot, and names in domains that are reserved for private use.
+    public init() {}
+
+    /// Allows a name such as `apus.example.com`, the subdomains in `*.example.com`, or all names with `*`.
+    /// A scheme and a port are ignored.
+    public mutating func allow(_ text: String) {
+        let authority = text.split(separator: "://").last ?? ""
+        names.insert(Self.name(in: authority.prefix { $0 != "/" }))
+    }
+
+    /// - Parameter host: the value of a `Host` header.
+    func allows(_ host: String) -> Bool {
+        if host.hasPrefix("[") || host.utf8.allSatisfy({ 0x2E...0x3A ~= $0 }) { return true }
+        let name = Self.name(in: host[...])
+        return !name.contains(".") || Self.privateSuffixes.contains(where: name.hasSuffix)
+            || names.contains { $0 == name || $0.first == "*" && name.hasSuffix($0.dropFirst()) }
+    }
+
+    private static func name(in authority: Substring) -> String {
+        let name = authority.prefix { $0 != ":" }.lowercased()
+        return name.last == "." ? String(name.dropLast()) : name
+    }
+}
