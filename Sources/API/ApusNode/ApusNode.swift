@@ -57,6 +57,7 @@ public enum ApusNode {
             cluster: command.membership.configuration)
         try command.threads.apply(to: &configuration)
         configuration.formatVersion = try command.upgrades.formatVersion
+        configuration.diskReserveBytes = try command.disk.reserveBytes
         configuration.gateway.origins = try command.origins
         configuration.mcpKinds = command.mcp
         configuration.gateway.servesInspector = !command.noInspector

@@ -31,6 +31,9 @@ extension ApusNode {
         public var servesInspector = true
         /// The kinds whose operations are MCP tools at `/mcp`; `*` selects all.
         public var mcpKinds: [String] = []
+        /// The free disk space below which the node rejects new data. The default is a tenth of the disk, and
+        /// at most 1 GiB.
+        public var diskReserveBytes: Int?
         /// The time that `stop` waits for pending requests.
         public var stopTimeout: Duration = .seconds(10)
         /// Whether a trap in an actor's code fails only that actor, instead of crashing the process.
@@ -77,6 +80,7 @@ extension ApusNode {
         if let token = configuration.operatorToken { try node.gateway.access.require(operatorToken: token) }
         try await node.gateway.access.accept(configuration.jwtIssuers, logger: configuration.logger)
         for name in configuration.allowedHosts { node.gateway.access.hosts.allow(name) }
+        node.diskReserveBytes = configuration.diskReserveBytes
         node.mcpKinds = configuration.mcpKinds
         node.gateway.servesInspector = configuration.servesInspector
         node.gateway.origins = try BrowserOrigins(allowing: configuration.allowedOrigins)

@@ -56,6 +56,8 @@ struct ServeCommand: ParsableCommand {
 
     @OptionGroup(title: "Upgrades") var upgrades: UpgradeOptions
 
+    @OptionGroup(title: "Disk") var disk: DiskOptions
+
     @OptionGroup(title: "Threads") var threads: ThreadOptions
 
     @Option(

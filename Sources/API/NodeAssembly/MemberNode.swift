@@ -151,6 +151,7 @@ public final class MemberNode: Sendable {
         let directory = administrator.directory
         guard var storage = directory.storeConfiguration else { throw MembershipError.busy }
         if let limit = settings.cluster.journalBytesMax { storage.journalBytesMax = limit }
+        storage.diskReserveBytes = settings.configuration.diskReserveBytes
         let store = try PartitionStore.open(storage, holding: directory.lock)
         if let warning = administrator.certificateWarning { settings.logger.warning("\(warning)") }
         var member = MemberConfiguration(

@@ -24,6 +24,8 @@ public struct NodeConfiguration: Sendable {
     /// The newest format version that the data is raised to automatically. Set an older version to keep the
     /// option of rolling back to the release that supports it.
     public var formatVersion = FormatVersion.current
+    /// The free disk space below which the node rejects new data; nil for the default.
+    public var diskReserveBytes: Int?
     /// The kinds whose operations are MCP tools at `/mcp`; `*` selects all.
     public var mcpKinds: [String] = []
     /// The clock of actors and their timers. Tests replace it to control time.
@@ -111,6 +113,7 @@ public final class Node: Sendable {
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
         storage.polls = configuration.settings.polls
         storage.formatVersion = configuration.formatVersion
+        storage.diskReserveBytes = configuration.diskReserveBytes
         let store = try PartitionStore.open(storage)
         let host = ActorHost(
             kinds: kinds, store: SingleNodeStore(store, unmarkedVersion: configuration.formatVersion),

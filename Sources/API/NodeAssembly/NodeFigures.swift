@@ -24,16 +24,17 @@ struct StoreFigures: Sendable {
         figures.append(
             NodeFigure(
                 "apus_tables_bytes", .gauge, "Size of the state store, for all partitions.", Double(tables)))
-        var disk = statvfs()
-        if statvfs(directory, &disk) == 0 {
-            let block = Double(disk.f_frsize)
+        if let disk = DiskSpace(of: directory) {
             figures += [
                 NodeFigure(
                     "apus_disk_free_bytes", .gauge, "Free space on the data directory's disk.",
-                    Double(disk.f_bavail) * block),
+                    Double(disk.freeBytes)),
                 NodeFigure(
                     "apus_disk_size_bytes", .gauge, "Total size of the data directory's disk.",
-                    Double(disk.f_blocks) * block),
+                    Double(disk.totalBytes)),
+                NodeFigure(
+                    "apus_disk_reserve_bytes", .gauge, "Free space below which the node rejects new data.",
+                    Double(store.diskReserveBytes)),
             ]
         }
         if let time = BackupTimeFile(directory: directory).time {

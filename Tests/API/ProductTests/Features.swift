@@ -5,7 +5,7 @@ enum Features {
         Queues.self, DeadLetters.self, Agents.self,
         IdempotencyKeys.self, Orders.self, Approvals.self,
         ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Time.self, Hibernation.self,
-        Crashes.self, Deployments.self, Streams.self, ActionLimits.self, RunLimits.self,
+        Expiry.self, Crashes.self, Deployments.self, Streams.self, ActionLimits.self, RunLimits.self,
     ]
 
     static func named(_ name: String) throws -> any Feature.Type {

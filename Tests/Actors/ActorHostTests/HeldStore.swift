@@ -11,6 +11,7 @@ final class HeldStore: HostStore {
         var committed: [PartitionEvent] = []
         var holdsDurable = false
         var holdsApplied = false
+        var isLowOnDisk = false
         var formatVersion = FormatVersion.current
         var onEvents: (@Sendable ([PartitionEvent]) -> Void)?
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
@@ -55,6 +56,10 @@ final class HeldStore: HostStore {
     var formatVersion: FormatVersion {
         get { held.withLock { $0.formatVersion } }
         set { held.withLock { $0.formatVersion = newValue } }
+    }
+    var isLowOnDisk: Bool {
+        get { held.withLock { $0.isLowOnDisk } }
+        set { held.withLock { $0.isLowOnDisk = newValue } }
     }
     var backlogBytes: Int { base.backlogBytes }
     var startsEmptyLogs: Bool { base.startsEmptyLogs }

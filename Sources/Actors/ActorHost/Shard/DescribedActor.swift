@@ -15,12 +15,15 @@ enum DescribedActor {
         case .live(let actor):
             // A client that has seen the run waiting must find it at the same place after a crash.
             actor.recordProgress()
+            // Bulk deletion relies on this value, so a failed read must fail the description.
+            _ = try actor.parts.retention.isKept(actor)
             return ActorDescription.of(actor)
         case .stored(let actor, let log):
             return try ActorDescription.of(
                 actor, messages: shard.store.items(of: actor.id, in: log.id, space: .message),
                 undelivered: shard.store.items(of: actor.id, in: log.id, space: .undelivered),
-                shard.store.schedules(of: actor.id, in: log.id), parking: log.actors.unreadable[actor.id])
+                shard.store.schedules(of: actor.id, in: log.id), parking: log.actors.unreadable[actor.id],
+                retention: RetentionStatus(of: actor, in: log))
         }
     }
 

@@ -5,9 +5,10 @@ import ClientProtocol
 struct ActorsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "actors",
-        abstract: "List, inspect, park and restore actors, and copy their databases.",
+        abstract: "List, inspect, park, delete and restore actors, and copy their databases.",
         subcommands: [
-            List.self, Show.self, Park.self, Release.self, Restore.self, ExportDatabase.self,
+            List.self, Show.self, Park.self, Release.self, Keep.self, Unkeep.self, Delete.self, Restore.self,
+            ExportDatabase.self,
             ImportDatabase.self,
         ])
 

@@ -4,6 +4,7 @@ import Foundation
 /// The program under test.
 struct Program: Registry {
     let subject: Subject
+    let ticket = Ticket()
 
     init() { self.init(services: MockServices().connect(), release: 1, addedMigrations: 0) }
     init(services: ServiceClient, release: Int, addedMigrations: Int) {

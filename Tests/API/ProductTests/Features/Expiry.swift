@@ -1,0 +1,85 @@
+import ActorHost
+import Apus
+import NIOHTTP1
+import OperatorCommands
+import TimeAndChance
+
+/// An actor of a kind with a retention policy.
+struct Ticket: DurableActor {
+    static let period = Duration.seconds(160)
+
+    struct Actions: Declarations { let read = Query<Bool> { _ in true } }
+
+    let retention = RetentionPolicy(completed: period)
+
+    func run(_ workflow: inout Workflow<Self>) async throws { _ = try await workflow.step("work") { 1 } }
+}
+
+/// Expiry, exemption and `apus actors delete`.
+struct Expiry: Feature {
+    enum Operation: Codable { case use, keep, unkeep, delete, previewDelete, wait }
+
+    private static let path = "/actors/ticket/t"
+    /// After a crash, the last use is known only roughly, and a new owner waits before it deletes.
+    private static let tolerance = Ticket.period / 16 + .seconds(60)
+
+    /// The start of the retention period; nil if the ticket does not exist.
+    private var lastUse: Timestamp?
+    private var isKept = false
+
+    static var targets: [String] { [ActorKeys.deployment] }
+    static var closing: [Operation] { [.wait] }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        dice.pick([.use, .use, .use, .use, .keep, .unkeep, .delete, .previewDelete, .wait])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let (world, deployment) = (actor.world, actor.deployment)
+        let now = deployment.clock.reading().wall
+        switch operation {
+        case .use:
+            let response = try await world.send(.POST, "\(Self.path)/actions/read")
+            try verify(response.isSuccess, "a query creates or uses an actor", "\(response)")
+            lastUse = now
+        case .keep, .unkeep:
+            // Creating it first makes the response independent of the exact time of an expiry.
+            try await perform(.use, on: actor)
+            let response = try await world.send(.POST, "\(Self.path)/\(operation)", "{}")
+            try verify(
+                response.changed == (isKept != (operation == .keep)), "keep is idempotent", "\(response)")
+            isKept = operation == .keep
+        case .delete, .previewDelete:
+            let confirmation = operation == .delete ? ["--yes"] : []
+            try await world.apus(
+                ["actors", "delete", "--kind", "ticket"] + confirmation, port: deployment.ports[0])
+            if operation == .delete, !isKept { lastUse = nil }
+        case .wait:
+            guard lastUse != nil else { return }
+            try await deployment.advance(by: Ticket.period + Self.tolerance)
+            let response = try await world.get(Self.path)
+            try verify(response.isSuccess == isKept, "an actor expires unless it is kept", "\(response)")
+        }
+    }
+
+    mutating func check(_ actor: TestActor) async throws {
+        let response = try await actor.world.get(Self.path)
+        guard let lastUse else {
+            return try verify(response.status == 404, "a deleted actor stays deleted", "\(response)")
+        }
+        guard response.status == 404 else {
+            let isMarked = response.body["kept"]?.boolean == true
+            return try verify(isMarked == isKept, "the exemption is durable", "\(response)")
+        }
+        let idle = actor.deployment.clock.reading().wall.since(lastUse)
+        try verify(!isKept && idle >= Ticket.period, "no actor expires early", "idle for \(idle)")
+        self.lastUse = nil
+    }
+
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        self = backup
+        // A restored deployment starts each period again.
+        if lastUse != nil { lastUse = actor.deployment.clock.reading().wall }
+    }
+}

@@ -1,0 +1,77 @@
+import ActorHost
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import PartitionStore
+import StoreInMemory
+import Testing
+import TimeAndChance
+
+struct DiskUseTests {
+    private static let add = ActorRequest.Operation.action("add", input: Payload(Array("1".utf8)))
+    private static let count = ActorRequest.Operation.action("count", input: .null)
+
+    @Test func aLowDiskRejectsNewDataAndServesReadsAndDeletes() async throws {
+        let node = try HeldHost { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
+        func perform(
+            _ operation: ActorRequest.Operation, key: String = "a", as identity: RequestIdentity? = nil
+        ) async throws -> String {
+            let count = node.arrivals.all.count
+            try node.submit("", operation, key: key, as: identity)
+            return String(await node.arrivals(count + 1)[count].dropFirst(2))
+        }
+        func sql(_ document: String) -> ActorRequest.Operation {
+            .database(DatabaseRequest(.query, Payload(Array(document.utf8))))
+        }
+        let rejection = "node.low_on_disk"
+        #expect(try await perform(Self.add, as: .key("first")) == "1")
+        node.store.isLowOnDisk = true
+        #expect(try await perform(Self.add, as: .key("second")) == rejection)
+        #expect(try await perform(.send(queue: "numbers", body: Payload(Array("1".utf8)))) == rejection)
+        #expect(try await perform(sql(#"{"sql":"CREATE TABLE t(x)","write":true}"#)) == rejection)
+        #expect(try await perform(.getOrCreate(input: nil), key: "b") == rejection)
+        #expect(try await perform(Self.count, key: "b") == rejection)
+        #expect(try await perform(Self.add, as: .key("first")) == "1")
+        for read in [Self.count, .describe, .getOrCreate(input: nil)] {
+            #expect(try await perform(read) == "1")
+        }
+        #expect(try await perform(sql(#"{"sql":"SELECT 42"}"#)).contains("[42]"))
+        #expect(try await perform(.steer(Steering(.cancel(undoing: false)))).contains(#""changed":true"#))
+        #expect(try await perform(.destroy) == "destroyed")
+        node.store.isLowOnDisk = false
+        #expect(try await perform(Self.add, as: .key("second")) == "1")
+    }
+
+    @Test func expiredKeysOfAHibernatedActorAreDeletedWithoutWakingIt() async throws {
+        let node = try HeldHost(idle: .seconds(1))
+        let partition = node.store.identity.ring.partition(of: node.address)
+        func pass(_ time: Duration) async {
+            await node.settle()
+            node.clock.advance(by: time)
+            while await node.host.activity().isBusy { await node.settle() }
+        }
+        func storedKeys() throws -> [[UInt8]] {
+            let actor = try #require(node.store.actor(at: node.address, in: partition))
+            return node.store.items(of: actor.id, in: partition, space: .deduplication).map(\.id)
+        }
+        func wakes() async -> Double? {
+            await node.host.figures().first { $0.name == "apus_actor_wakes_total" }?.value
+        }
+        // More than one page of the sweep.
+        for number in 0..<600 { try node.submit("", Self.add, as: .key("old \(number)")) }
+        try node.submit("", Self.add, as: .session(SessionID(high: 1, low: 2), sequence: 1, acknowledged: 0))
+        _ = await node.arrivals(601)
+        await pass(.hours(20))
+        #expect(try storedKeys().count == 601)
+        try node.submit("", Self.add, as: .key("new"))
+        _ = await node.arrivals(602)
+        await pass(.minutes(1))
+        let before = await wakes()
+        await pass(.hours(11))
+        #expect(try storedKeys() == [[2] + Array("new".utf8)])
+        await pass(.hours(20))
+        #expect(try storedKeys() == [])
+        #expect(await wakes() == before)
+    }
+}
