@@ -201,12 +201,13 @@ let package = Package(
         inC("CApusGuests", in: "Actors"),
         core("ScheduleCore", in: "Actors", ["TimeZones"]),
         core("StreamCore", in: "Actors", ["ClientProtocol"]),
+        core("ConnectionCore", in: "Actors", ["AccessCore", "ClientProtocol", deque]),
         host(
             "ActorHost", in: "Actors",
             [
                 "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "ScheduleCore", "StreamCore",
                 "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CApusAllocator",
-                "CApusGuests", "ReplyChannels", "ApusTracing",
+                "CApusGuests", "ReplyChannels", "ConnectionCore", "ApusTracing",
                 "TimeZones", deque, heap, logging,
             ]),
 
@@ -271,14 +272,15 @@ let package = Package(
             "Apus",
             [
                 "SQLValues", "DeclaredTypes", "WorkflowCore", "ScheduleCore", "StreamCore", "AccessCore",
-                "ClientProtocol", httpTypes,
+                "ClientProtocol", "ConnectionCore", httpTypes,
             ]),
         authoring("ApusTracing", ["AccessCore", "ClientProtocol", tracing]),
         authoring("ApusModels", ["Apus", "ClientProtocol", "DeclaredTypes"]),
         authoring("ApusModelWire", ["Apus", "ApusEventStream", "ApusModels"]),
         client(
             "ApusClient",
-            ["Apus", "StreamCore", "ClientProtocol", "ClientRouting", "HTTPCalls", logging] + nio),
+            ["Apus", "StreamCore", "ConnectionCore", "ClientProtocol", "ClientRouting", "HTTPCalls", logging]
+                + nio),
         host(
             "ApusHTTP", in: "API",
             ["Apus", "ApusEventStream", "ClientProtocol", "HTTPCalls", "SQLValues", deque, httpClient] + nio),

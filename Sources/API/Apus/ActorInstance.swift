@@ -1,6 +1,7 @@
 import AccessCore
 import ApusIdentifiers
 import ClientProtocol
+import ConnectionCore
 import DeclaredTypes
 import SQLValues
 import Synchronization
@@ -64,11 +65,14 @@ package protocol ActorKindDefinition: Sendable {
     /// The same for the input of an action.
     func validate(input: [UInt8], of action: String) throws(ActorError)
     func makeInstance(
-        key: ActorKey, database: any DatabaseSource, streams: any StreamSource
+        key: ActorKey, database: any DatabaseSource, streams: any StreamSource,
+        connections: (any ConnectionSource)?
     ) -> any ActorInstance
     var migrations: [SQL] { get }
     /// Whether the kind declares `onCancel`.
     var handlesCancellation: Bool { get }
+    /// nil if the kind does not implement `onConnect`.
+    var connections: ConnectionRules? { get }
     /// nil: the token alone decides.
     var authorize: AuthorizeRule? { get }
     /// - Throws: An error if a webhook's declaration is invalid.
@@ -191,6 +195,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let queues: [String: any QueueDeclaration]
     let events: Set<String>
     let retainedEvents: [String: Int]
+    let connections: ConnectionRules?
 
     init(name: String, definition: Definition) {
         self.name = name
@@ -231,7 +236,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         }
         self.queues = queues
         let events = DeclarationTable<Definition.Events>.shared.members
-        self.events = Set(events.map(\.name))
+        self.events = Set(events.filter { !($0.declared is any SignalDeclaration) }.map(\.name))
         var retained: [String: Int] = [:]
         for member in events {
             if let event = member.declared as? any EventDeclaration, event.retained > 0 {
@@ -239,6 +244,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
             }
         }
         retainedEvents = retained
+        connections = ConnectionRules(definition)
     }
 
     var handlesCancellation: Bool { Definition.CancelOutput.self != NoCancelHandler.self }
@@ -257,7 +263,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         }
         return MisnamedGroups.sentences(about: Definition.self, name)
             + UncalledMethods.sentences(about: Definition.self, name) + onRequestSlips + authorizeSlips
-            + empty(Definition.Actions.self, "Actions")
+            + connectionSlips + empty(Definition.Actions.self, "Actions")
             + empty(Definition.Queues.self, "Queues") + empty(Definition.Events.self, "Events")
     }
 
@@ -268,9 +274,10 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     func validate(input: [UInt8], of action: String) throws(ActorError) { try validators[action]?(input) }
 
     func makeInstance(
-        key: ActorKey, database: any DatabaseSource, streams: any StreamSource
+        key: ActorKey, database: any DatabaseSource, streams: any StreamSource,
+        connections: (any ConnectionSource)?
     ) -> any ActorInstance {
-        TypedInstance(self, key: key, database: database, streams: streams)
+        TypedInstance(self, key: key, database: database, streams: streams, connections: connections)
     }
 }
 
@@ -314,6 +321,7 @@ extension ActorQuery: ErasedAction {
 package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     private struct Live: Sendable {
         var state: Definition.State
+        var memory: Definition.MemoryState
         var encoded: [UInt8]
         /// nil: `encoded` is what storage had, which may lack fields that the type has gained.
         var collections: EncodedCollections?
@@ -325,18 +333,20 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     let key: ActorKey
     let database: any DatabaseSource
     let streams: any StreamSource
+    let connections: (any ConnectionSource)?
     /// Guarded because `workflow.state` may be read on whatever thread the user's code runs.
     private let live: Mutex<Live>
 
     init(
         _ kind: KindDefinition<Definition>, key: ActorKey, database: any DatabaseSource,
-        streams: any StreamSource
+        streams: any StreamSource, connections: (any ConnectionSource)?
     ) {
         self.kind = kind
         self.key = key
         self.database = database
         self.streams = streams
-        live = Mutex(Live(state: Definition.State(), encoded: []))
+        self.connections = connections
+        live = Mutex(Live(state: Definition.State(), memory: kind.definition.makeMemory(), encoded: []))
     }
 
     /// The state's JSON, up to this many bytes (A20).
@@ -344,6 +354,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     var definition: Definition { kind.definition }
     var state: Definition.State { live.withLock { $0.state } }
+    var memory: Definition.MemoryState { live.withLock { $0.memory } }
     package var encodedState: [UInt8] { live.withLock { $0.encoded } }
 
     package func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
@@ -408,7 +419,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     func view(now: Timestamp, caller: RequestContext?) -> ActorView<Definition> {
         ActorView(
-            state: state, key: key, now: now, caller: caller, db: Database(database, .read), streams: streams)
+            state: state, key: key, now: now, caller: caller, db: Database(database, .read), instance: self)
     }
 
     /// Runs a turn on a copy of the state and keeps the copy if it succeeds.
@@ -419,12 +430,19 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         let before = live.withLock { $0 }
         var turn = Turn<Definition>(
             state: before.state, key: key, now: now, db: Database(database, .write), scheduledAt: scheduledAt,
-            scheduleNumber: before.scheduleNumber, streams: streams)
+            scheduleNumber: before.scheduleNumber, memory: before.memory, instance: self)
         turn.caller = caller
         let result = try body(&turn)
-        if turn.effects.destroys { try kind.definition.onDestroy(&turn) }
+        if turn.effects.destroys {
+            if connections != nil { try disconnectAll(&turn) }
+            try kind.definition.onDestroy(&turn)
+        }
         if let failure = turn.encodingFailure { throw failure }
         var effects = turn.effects
+        if turn.connectionDraft != nil { effects.connections = turn.currentConnections.changes }
+        if Definition.MemoryState.self != NoState.self {
+            effects.keepMemory = { [memory = turn.memory] in self.live.withLock { $0.memory = memory } }
+        }
         // The state of an actor that ends is kept nowhere, so it need not be fit for that.
         if !effects.destroys { effects.state = try keep(turn.state, after: before) }
         if turn.scheduleNumber != before.scheduleNumber {

@@ -1,5 +1,6 @@
 import AccessCore
 import ClientProtocol
+import ConnectionCore
 import SQLValues
 
 /// A kind of actor, with durable state, actions, queues, events and an optional workflow.
@@ -36,6 +37,16 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     associatedtype CancelOutput = NoCancelHandler
     /// The result type of `onRequest`. It is inferred; return an ``ActorHTTPResponse``.
     associatedtype OnRequestOutput = NoRequestHandler
+    /// The value that a client passes to `onConnect`, up to 16 KiB of JSON.
+    associatedtype ConnectionParameters: Codable & Sendable = NoInput
+    /// The durable data of each connection.
+    associatedtype ConnectionState: Defaulted = NoState
+    /// The value that connected clients see for each user.
+    associatedtype PresenceState: Codable & Sendable = NoState
+    /// The result type of `onConnect`. It is inferred; declare `onConnect` without a result.
+    associatedtype ConnectOutput = NoConnectHandler
+    /// The result type of `makeMemory`.
+    associatedtype MemoryState: Sendable = NoState
 
     /// The limits and timeouts of this kind.
     var options: ActorOptions { get }
@@ -70,6 +81,27 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     ///
     /// The turn commits together with the end of the run. If it throws, the run is still cancelled.
     func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws -> CancelOutput
+
+    /// Creates ``Turn/memory`` each time the actor is loaded into memory, before `onCreate` and `onWake`.
+    func makeMemory() -> MemoryState
+
+    /// The grace period and the limits of this kind's connections.
+    var connectionOptions: ConnectionOptions { get }
+
+    /// Called once when a client opens a connection. A kind without this method accepts no connections.
+    ///
+    /// Set the connection's user, tags, state and presence, or throw an `ActorError` to reject the client.
+    /// The connection already receives events for `.all` and `.sender`, and is listed after the method.
+    func onConnect(
+        _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: ConnectionParameters
+    ) throws -> ConnectOutput
+    /// Called exactly once for each accepted connection, after it has ended.
+    ///
+    /// A lost socket, hibernation, a deploy or a failover does not end a connection. If the method throws,
+    /// its changes are discarded. In the turn that destroys the actor, its error fails that turn.
+    func onDisconnect(
+        _ turn: inout Turn<Self>, _ connection: ActorConnection<Self>, reason: DisconnectReason
+    ) throws
 
     /// Answers an HTTP request to a path below `/v2/actors/{kind}/{key}/request`.
     ///

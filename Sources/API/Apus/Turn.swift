@@ -1,6 +1,7 @@
 import AccessCore
 import ApusIdentifiers
 import ClientProtocol
+import ConnectionCore
 import StreamCore
 import TimeAndChance
 
@@ -18,6 +19,10 @@ import TimeAndChance
 public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// The actor's state. Changes become visible and durable with the turn.
     public var state: Definition.State
+    /// The in-memory value that `makeMemory` created when the actor woke. It is never stored.
+    ///
+    /// Like the state, it keeps the turn's changes only if the turn succeeds.
+    public var memory: Definition.MemoryState
     /// The actor's key.
     public let key: ActorKey
     /// The time of the turn, which never goes backward within the actor's partition.
@@ -32,7 +37,9 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// forwarded before a cluster finished upgrading. Therefore never treat `nil` as a trusted caller.
     public internal(set) var caller: RequestContext?
     var effects = TurnEffects()
-    let streams: any StreamSource
+    let instance: TypedInstance<Definition>
+    /// Nil until the turn changes a connection or sends to one.
+    var connectionDraft: ConnectionDraft?
     /// Of the last schedule that this life of the actor has made a name for.
     var scheduleNumber: UInt64
     /// An event or a message that could not be encoded; fails the turn, because half of it must not happen.
@@ -40,7 +47,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
 
     init(
         state: Definition.State, key: ActorKey, now: Timestamp, db: Database, scheduledAt: Timestamp?,
-        scheduleNumber: UInt64, streams: any StreamSource
+        scheduleNumber: UInt64, memory: Definition.MemoryState, instance: TypedInstance<Definition>
     ) {
         self.state = state
         self.key = key
@@ -48,16 +55,26 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
         self.db = db
         self.scheduledAt = scheduledAt
         self.scheduleNumber = scheduleNumber
-        self.streams = streams
+        self.memory = memory
+        self.instance = instance
     }
 
-    /// Sends an event to its subscribers after the turn commits.
+    /// The actor struct, which provides its dependencies.
+    public var definition: Definition { instance.definition }
+
+    var streams: any StreamSource { instance.streams }
+
+    /// Sends an event to its subscribers and to all connections after the turn commits.
     public mutating func broadcast<Payload>(
         _ event: KeyPath<Definition.Events, Event<Payload>>, _ payload: Payload
     ) {
         do {
             let table = DeclarationTable<Definition.Events>.shared
-            effects.broadcasts.append((try table.name(event), try PayloadCoding.encode(payload)))
+            let (name, payload) = (try table.name(event), try PayloadCoding.encode(payload))
+            effects.broadcasts.append((name, payload))
+            if instance.connections != nil {
+                changeConnections { try $0.send(event: name, payload, to: .all) }
+            }
         } catch { encodingFailure = error }
     }
 
@@ -134,7 +151,14 @@ public struct ActorView<Definition: DurableActor>: Sendable {
     public let caller: RequestContext?
     /// The actor's SQLite database, for reading.
     public let db: Database
-    let streams: any StreamSource
+    let instance: TypedInstance<Definition>
+
+    /// The actor's in-memory value. See ``Turn/memory``.
+    public var memory: Definition.MemoryState { instance.memory }
+    /// The actor struct, which provides its dependencies.
+    public var definition: Definition { instance.definition }
+
+    var streams: any StreamSource { instance.streams }
 }
 
 /// A message that a turn puts into a queue.
@@ -170,6 +194,9 @@ package struct TurnEffects: Sendable {
     package var posts: [OutgoingPost] = []
     package var schedules: [ScheduleChange] = []
     package var streams: [StreamChange] = []
+    package var connections: [ConnectionChange] = []
+    /// Keeps the turn's in-memory value. Call it when the turn can no longer fail.
+    package var keepMemory: (@Sendable () -> Void)?
     package var destroys = false
     /// Whether the actor is exempt from retention from now on; nil if that is unchanged.
     package var isKept: Bool?
@@ -177,6 +204,6 @@ package struct TurnEffects: Sendable {
 
     package var isEmpty: Bool {
         state == nil && broadcasts.isEmpty && messages.isEmpty && posts.isEmpty && schedules.isEmpty
-            && streams.isEmpty && !destroys && isKept == nil
+            && streams.isEmpty && connections.isEmpty && !destroys && isKept == nil
     }
 }

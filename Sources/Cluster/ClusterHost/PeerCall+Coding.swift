@@ -63,6 +63,8 @@ extension ByteWriter {
             blob(request.body)
         // A node that does not know the command refuses the action at once.
         case .database(let request): self.operation(.action(request.action, input: request.document))
+        case .connection(let request):
+            self.operation(.action(request.command.action, input: request.document))
         case .steer(let steering): self.operation(.action(steering.action, input: steering.document))
         }
     }

@@ -20,6 +20,8 @@ public struct AccessRequest: Hashable, Sendable {
         /// Sends an HTTP request to `onRequest`. It is a reserved action, so that existing `switch`
         /// statements stay exhaustive; match it before `.action`.
         public static let httpRequest = action("@request")
+        /// Opens or closes a connection, or sends a signal through it. Match it before `.action`.
+        public static let connect = action("@connect")
         /// Cancels the run with a token that has the `cancel` scope. Match it before `.action`.
         public static let cancelRun = action("@cancel")
 

@@ -87,6 +87,9 @@ struct ActorRouteParser {
             if parameter("form") == "stored" { return .actor(address, .savedRun) }
             if parameter("of") == "schedules" { return .actor(address, .firings) }
             return .actor(address, parameter("run") == "previous" ? .previousHistory : .history)
+        case ("connections", 1):
+            try allow("GET", "HEAD")
+            return .actor(address, .connections(after: parameter("after"), limit: parameter("limit")))
         case ("database", 1):
             try allow("GET", "HEAD")
             return .actor(address, .database(.describe))

@@ -234,6 +234,7 @@ final class HTTPExchange {
         case .awaitRun: operation = .awaitRun
         case .readStream(let name, let from, let waits):
             operation = .readStream(ActorRequest.Operation.streamInput(name: name, from: from, waits: waits))
+        case .connections(let after, let limit): operation = .connection(.list(after: after, limit: limit))
         case .destroy: operation = .destroy
         case .action(let name):
             operation = .init(calling: name, input: try payload(field: "input") ?? .null)

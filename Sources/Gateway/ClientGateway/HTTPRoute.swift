@@ -14,6 +14,7 @@ package enum HTTPRoute: Hashable {
         /// One of `Steering.names`.
         case steer(String)
         case database(DatabaseRequest.Command)
+        case connections(after: String?, limit: String?)
     }
 
     case health

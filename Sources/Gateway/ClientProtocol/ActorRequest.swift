@@ -57,6 +57,8 @@ public struct ActorRequest: Sendable {
         case database(DatabaseRequest)
         /// Passes an HTTP request to `onRequest`; creates the actor if it is absent. The reply is streamed.
         case http(RawRequest)
+        /// Opens, uses, closes or lists connections.
+        case connection(ConnectionRequest)
     }
 
     public var target: ActorAddress

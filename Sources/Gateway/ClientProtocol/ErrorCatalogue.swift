@@ -303,6 +303,22 @@ extension ActorError.Code {
         "stream.interrupted", 503, retry: .later,
         "Start the stream again. Yield values with positions so that clients resume automatically.")
 
+    /// The kind does not implement `onConnect`, or the request was sent over HTTP.
+    public static let connectionsUnsupported = Self(
+        "connection.unsupported", 400, "Implement `onConnect`, and connect with a WebSocket client.")
+    /// The connection has ended. `metadata.reason` is `left`, `timed_out`, `replaced`, `closed_by_actor` or
+    /// `actor_destroyed`.
+    public static let connectionClosed = Self(
+        "connection.closed", 410, "Open a new connection if you still need one.")
+    /// The actor has reached its limit of connections.
+    public static let tooManyConnections = Self(
+        "connection.too_many", 429, retry: .later,
+        "Spread the clients across several actors, or raise `ConnectionOptions.connectionsMax`.")
+    /// The connection exceeded its rate of signals. The signal was dropped.
+    public static let tooManySignals = Self(
+        "connection.too_many_signals", 429, retry: .after(seconds: 1),
+        "Send signals less often, or raise `ConnectionOptions.signalsPerSecond`.")
+
     /// All codes of this release.
     public static let all: [Self] = [
         actorNotFound, kindNotFound, actionNotFound, validationFailed, duplicateKey, actorDestroyed,
@@ -321,6 +337,6 @@ extension ActorError.Code {
         clusterUnavailable, upgradePending, invalidClusterCommand, clusterCommandRefused,
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,
         unknownPartition, unknownJoinToken, streamRequired, streamInterrupted, streamExpired, streamNotFound,
-        streamEnded,
+        connectionsUnsupported, connectionClosed, tooManyConnections, tooManySignals, streamEnded,
     ]
 }

@@ -68,6 +68,13 @@ extension ActorRequest.Operation {
             .init(
                 command.name, command.name == "cancel" ? .cancel : .operate, .wakes,
                 command.isIdempotent ? .idempotent : .needsIdentity)
+        case .connection(let request):
+            switch request.command {
+            case .connect: .init("connect", .call, .creates, .idempotent, needsCode: true, reply: .streamed)
+            case .disconnect, .expire: .init("disconnect", .call, .wakes, .idempotent)
+            case .signal: .init("signal", .call, .never, .readOnly)
+            case .list: .init("read", .read, .never, .readOnly)
+            }
         case .database(let request):
             switch request.command {
             case .describe: .init("database describe", .read, .wakes, .readOnly)

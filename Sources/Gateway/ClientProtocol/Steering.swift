@@ -288,6 +288,8 @@ extension ActorRequest.Operation {
             self = .contents(query)
         } else if let request = DatabaseRequest(action: action, input: input) {
             self = .database(request)
+        } else if let request = ConnectionRequest(action: action, input: input) {
+            self = .connection(request)
         } else {
             self = .action(action, input: input)
         }

@@ -164,6 +164,7 @@ public final class FakeActorService: ActorService {
             return state.counters[address].map { .success(.document(description($0))) }
                 ?? .failure(.notFound(address))
         case .awaitRun: return nil
+        case .connection: return .failure(ActorError(.connectionsUnsupported, "the kind has no connections"))
         case .readStream: return .failure(ActorError(.streamNotFound, "the actor has no streams"))
         case .http: return .failure(ActorError(.routeNotFound, "the kind does not implement onRequest"))
         case .history, .previousHistory, .savedRun, .firings, .contents:

@@ -44,6 +44,7 @@ extension ActorRequest {
             case .http(let request):
                 (["http", request.method, request.target, String(XXH64.hash(request.body))], nil)
             case .steer(let steering): (["manage", steering.name], steering.document)
+            case .connection(let request): (["connection", request.command.rawValue], request.document)
             case .database(let request): (["database", request.command.rawValue], request.document)
             case .describe, .history, .previousHistory, .savedRun, .firings, .contents, .awaitRun,
                 .readStream:

@@ -2,6 +2,7 @@ import Apus
 import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
+import ConnectionCore
 import Logging
 import MailboxCore
 import TimeAndChance
@@ -36,6 +37,7 @@ extension LiveActor {
                 (.destroyed, try instance.destroy(now: now, caller: request.request.context))
             }
         case .database(let use): parts.database.perform(use, request, self)
+        case .connection(let use): parts.connections?.perform(use, request, self)
         // The shard answers all other operations itself.
         default: request.reply(.failure(.internalError))
         }
@@ -87,6 +89,10 @@ extension LiveActor {
             try parts.queues.validate(body.bytes, for: queue, options, self)
         case .request(let queue, let body, _, let options):
             try parts.queues.validate(body.bytes, for: queue, options, isAwaited: true, self)
+        case .connection(let use):
+            try turns.validate {
+                try kind.connections?.validate(ConnectionInput(use.document).parameters.bytes)
+            }
         case .getOrCreate(let input?), .create(let input?):
             try turns.validate { try kind.validate(input: input.bytes) }
         default: break

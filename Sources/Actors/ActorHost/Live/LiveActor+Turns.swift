@@ -61,6 +61,7 @@ extension LiveActor {
         let extra = extra + sending(turn.posts)
         let committed = { [self] in
             if !turn.broadcasts.isEmpty { log.subscriptions.publish(turn.broadcasts, of: address) }
+            if !turn.connections.isEmpty { log.connections.committed(turn.connections, of: address, id) }
             then()
         }
         if turn.destroys { return deactivation.destroy(recording: extra, committed) }

@@ -64,7 +64,7 @@ final class LiveActor: @unchecked Sendable {
         instance = ParkedInstance(state: [], refusal: .codeTrapped)
         parts = ActorParts(
             StoredPages(shard.store, log.id), among: shard.openDatabases,
-            isSimulated: shard.settings.steppedSeed != nil)
+            isSimulated: shard.settings.steppedSeed != nil, connections: kind.connections)
         let now = log.now(shard.reading)
         id = .partition
         createdAt = now.rawValue
@@ -95,7 +95,7 @@ final class LiveActor: @unchecked Sendable {
         slot = ActorSlot(address, .active(rejection == nil ? .enabled : .commandOnly(rejection)))
         parts = ActorParts(
             StoredPages(shard.store, log.id), among: shard.openDatabases,
-            isSimulated: shard.settings.steppedSeed != nil)
+            isSimulated: shard.settings.steppedSeed != nil, connections: kind.connections)
         parts.database.pages.name(stored.id)
         instance = ParkedInstance(state: stored.state ?? [], refusal: .codeTrapped)
     }

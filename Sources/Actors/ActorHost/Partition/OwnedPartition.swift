@@ -42,6 +42,7 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var calls = StoredCalls(self)
     private(set) lazy var subscriptions = Subscriptions(self)
     private(set) lazy var streamReaders = StreamReaders(self)
+    private(set) lazy var connections = ConnectionHub(self)
     private(set) lazy var observers = Observers(self)
     private(set) lazy var handover = Handover(self)
     private(set) lazy var sweeper = Sweeper(self)
@@ -194,6 +195,7 @@ final class OwnedPartition: @unchecked Sendable {
             shard.partitions.startsLeft.subtract(1, ordering: .relaxed)
         }
         scheduleWakes()
+        connections.start()
         sweeper.start()
         calls.resume()
         shard.partitions.onServing(id)
@@ -269,6 +271,7 @@ final class OwnedPartition: @unchecked Sendable {
         for request in open.all { request.reply(.failure(.moved)) }
         for (_, release) in exchange(&gate, with: []) { release.drop() }
         subscriptions.endAll(.moved)
+        connections.epochEnded()
     }
 }
 

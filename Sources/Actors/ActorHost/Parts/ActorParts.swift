@@ -1,3 +1,4 @@
+import Apus
 import ClientProtocol
 import TimeAndChance
 
@@ -14,13 +15,19 @@ final class ActorParts {
     let actions: ActionPart
     let streaming: StreamingPart
     let database: DatabasePart
+    /// Nil if the kind accepts no connections.
+    let connections: ConnectionPart?
 
     /// The earliest times of all parts as of the last `refreshTimes`. They are cached because each step
     /// reads them.
     private(set) var wakeTime: Timestamp?
     private(set) var deadline = UInt64.max
 
-    init(_ pages: StoredPages, among others: OpenDatabases, isSimulated: Bool) {
+    init(
+        _ pages: StoredPages, among others: OpenDatabases, isSimulated: Bool,
+        connections rules: ConnectionRules?
+    ) {
+        connections = rules.map(ConnectionPart.init)
         database = DatabasePart(
             LiveDatabase(pages, among: others, isSimulated: isSimulated), pages, deduplication)
         queues = QueuePart(deduplication, outbox)
@@ -39,6 +46,7 @@ final class ActorParts {
         try visit(streaming)
         try visit(database)
         try visit(streams)
+        if let connections { try visit(connections) }
         try visit(traces)
         try visit(retention)
     }

@@ -1,6 +1,7 @@
 import Apus
 import ByteCoding
 import ClientProtocol
+import ConnectionCore
 import Logging
 import WorkflowCore
 
@@ -10,6 +11,8 @@ struct RecordableTurn {
     var broadcasts: [(event: String, payload: [UInt8])] = []
     /// Messages to other actors. They are numbered when the turn is recorded.
     var posts: [OutgoingPost] = []
+    /// Delivered to the connected clients after the commit.
+    var connections: [ConnectionChange] = []
     var hasMessages = false
     var hasSchedules = false
     /// The turn has added changes of streams to the pending operations.
@@ -19,7 +22,8 @@ struct RecordableTurn {
     var isQuery = false
 
     var isEmpty: Bool {
-        operations.isEmpty && broadcasts.isEmpty && posts.isEmpty && !changesStreams && !destroys
+        operations.isEmpty && broadcasts.isEmpty && posts.isEmpty && connections.isEmpty && !changesStreams
+            && !destroys
     }
 }
 
@@ -59,6 +63,7 @@ struct TurnRunner {
             var turn = RecordableTurn(destroys: effects.destroys)
             if let state = effects.state { turn.operations.append(.set(.state, state)) }
             parts.each { $0.apply(effects, to: &turn, host) }
+            effects.keepMemory?()
             parts.refreshTimes()
             if let change { turn.operations.append(.changeDatabase(change)) }
             return (value, turn)

@@ -13,7 +13,9 @@ struct Activation: ActorProcedure {
     let actor: LiveActor
 
     private func makeInstance() -> any ActorInstance {
-        actor.kind.makeInstance(key: address.key, database: parts.database.connection, streams: parts.streams)
+        actor.kind.makeInstance(
+            key: address.key, database: parts.database.connection, streams: parts.streams,
+            connections: parts.connections)
     }
 
     // MARK: Creation

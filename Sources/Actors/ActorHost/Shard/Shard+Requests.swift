@@ -67,6 +67,8 @@ extension Shard {
         case .getOrCreate(let input): try getOrCreate(request, log, input: input, mustBeNew: false)
         case .create(let input): try getOrCreate(request, log, input: input, mustBeNew: true)
         case .destroy, .database: try perform(request, log)
+        case .connection(let use):
+            if try !log.connections.serve(use, request) { try perform(request, log) }
         case .steer(let steering): try steer(request, log, steering)
         case .action(let name, _):
             let kind = try kind(address)

@@ -146,6 +146,8 @@ final class Shard: @unchecked Sendable {
             guard let log = partitions[key.partition] else { continue }
             if key.actor == .partition {
                 if log.isServing { log.outbox.timerFired() } else { log.catchUp() }
+            } else if key.actor == ConnectionHub.timerID {
+                if log.isServing { log.connections.timerFired() }
             } else if log.isServing {
                 if let actor = log.actors[key.actor] {
                     actor.timerFired()

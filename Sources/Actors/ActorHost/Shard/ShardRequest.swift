@@ -53,6 +53,9 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
         log.open.insert(self)
     }
 
+    /// From here on its holder must answer it when the epoch ends, and `Shard.abandon` does not find it.
+    func leaveOpenSet() { log?.open.remove(self) }
+
     /// Answers it; a second answer goes nowhere.
     func reply(_ result: Result<ActorReply, ActorError>) {
         let answer = answer

@@ -42,13 +42,19 @@ public enum ItemSpace: UInt8, CaseIterable, Sendable {
     case schedule = 13
     /// The headers and events of durable streams (`StreamHeader`).
     case stream = 14
+    /// An actor's connections, and the events that are stored for them (`ConnectionChange`).
+    case connection = 15
+    /// The actors of a partition that have connections; identifier: the actor's ID.
+    case connectedActor = 16
     /// An actor's last use and its exemption from retention, and the partition's policies (`RetentionItem`).
     case retention = 18
     /// The trace in which the actor was created (`TraceContext`); one item with an empty identifier.
     case trace = 23
 
     /// Whether its items belong to the partition itself (`TurnOperation.ofPartition`), not to an actor.
-    public var isOfPartition: Bool { self == .outbox || self == .inbox || self == .call }
+    public var isOfPartition: Bool {
+        self == .outbox || self == .inbox || self == .call || self == .connectedActor
+    }
 }
 
 extension ActorID {

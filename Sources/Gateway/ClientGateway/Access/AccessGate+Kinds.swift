@@ -63,6 +63,7 @@ extension AccessRequest.Operation {
         case .action(let name, _): self = .action(name)
         case .send(let queue, _, _), .request(let queue, _, _, _): self = .send(queue: queue)
         case .http: self = .httpRequest
+        case .connection(let request) where request.command != .list: self = .connect
         case .awaitRun: self = .awaitRun
         case .readStream(let input):
             let bytes = input.bytes

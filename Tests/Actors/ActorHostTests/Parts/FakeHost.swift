@@ -52,9 +52,10 @@ final class FakeHost: TurnHost {
         self.stored = stored ?? FakeStorage()
         address = ActorAddress(kind: try ActorKind(kind.name), key: try ActorKey(["a"]))
         let pages = StoredPages(MemoryStore(), PartitionID(rawValue: 0))
-        parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true)
+        parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true, connections: kind.connections)
         instance = kind.makeInstance(
-            key: address.key, database: parts.database.connection, streams: parts.streams)
+            key: address.key, database: parts.database.connection, streams: parts.streams,
+            connections: parts.connections)
         try instance.restore(state: self.stored.state)
         if stored != nil { try parts.restore(self) }
     }

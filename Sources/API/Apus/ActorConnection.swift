@@ -1,0 +1,114 @@
+import AccessCore
+import ClientProtocol
+import ConnectionCore
+import TimeAndChance
+
+/// One client's session at an actor. It survives lost sockets, hibernation, deploys and failovers.
+///
+/// The value is a copy. To store changes, assign it to ``Turn/connection`` or pass it to ``Turn/update(_:)``.
+///
+/// ```swift
+/// func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: Join) {
+///     connection.tags = [parameters.team]
+///     connection.presence = PresenceState(name: parameters.name)
+/// }
+/// ```
+public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable {
+    private var stored: ConnectionRecord
+    private var changedState: Definition.ConnectionState?
+    private var changedPresence: Definition.PresenceState??
+
+    init(_ record: ConnectionRecord) { stored = record }
+
+    /// The client's session, which is also ``RequestContext/connection`` in its requests.
+    public var id: ConnectionID { stored.id }
+
+    /// The time at which the actor accepted the connection.
+    public var since: Timestamp { stored.since }
+
+    /// The user, up to 256 bytes. Connections with the same user count as one in presence.
+    ///
+    /// It starts as the subject of the caller's JWT, the name of its token, or else the connection's ID.
+    public var user: String {
+        get { stored.user }
+        set { stored.user = newValue }
+    }
+
+    /// Up to 32 labels, by which a turn can address a group of connections.
+    public var tags: Set<String> {
+        get { stored.tags }
+        set { stored.tags = newValue }
+    }
+
+    /// Durable data of this connection, up to 8 KiB of JSON. Clients do not receive it.
+    ///
+    /// If a deploy changes the type so that the stored value cannot be decoded, it reads as `init()`.
+    public var state: Definition.ConnectionState {
+        get {
+            changedState ?? (stored.state.isEmpty ? nil : Self.decode(stored.state))
+                ?? Definition.ConnectionState()
+        }
+        set { changedState = newValue }
+    }
+
+    /// The value that all connected clients see for this user, up to 1 KiB of JSON.
+    ///
+    /// A user appears in presence while any of the user's connections has a value. The latest change wins.
+    public var presence: Definition.PresenceState? {
+        get { changedPresence ?? stored.presence.flatMap(Self.decode) }
+        set { changedPresence = .some(newValue) }
+    }
+
+    static func decode<Value: Decodable>(_ bytes: [UInt8]) -> Value? {
+        try? PayloadCoding.decode(Value.self, from: bytes)
+    }
+
+    /// The stored form, including the changes.
+    func record() throws -> ConnectionRecord {
+        var record = stored
+        if let changedState { record.state = try PayloadCoding.encode(changedState) }
+        if let changedPresence { record.presence = try changedPresence.map(PayloadCoding.encode) }
+        return record
+    }
+}
+
+/// A short-lived value that connected clients send to each other, such as a cursor or a typing indicator.
+///
+/// A signal is never stored and does not wake the actor. Clients that are unreachable or slow miss it.
+///
+/// ```swift
+/// struct Events: Declarations { let typing = Signal<Bool>() }
+/// ```
+public struct Signal<Payload: Codable & Sendable>: Sendable, Declared {
+    package let identity = Identity()
+    package let explicitName: String?
+
+    /// Declares a signal.
+    /// - Parameter name: The signal's name. The default is the name of the property.
+    public init(name: String? = nil) { explicitName = name }
+}
+
+protocol SignalDeclaration: Declared {}
+
+extension Signal: SignalDeclaration {}
+
+/// Marks a kind without `onConnect`, which accepts no connections.
+public struct NoConnectHandler: Sendable {}
+
+extension DurableActor where ConnectOutput == NoConnectHandler {
+    public func onConnect(
+        _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: ConnectionParameters
+    ) throws -> NoConnectHandler { NoConnectHandler() }
+}
+
+extension DurableActor where MemoryState == NoState {
+    public func makeMemory() -> NoState { NoState() }
+}
+
+extension DurableActor {
+    public var connectionOptions: ConnectionOptions { ConnectionOptions() }
+
+    public func onDisconnect(
+        _ turn: inout Turn<Self>, _ connection: ActorConnection<Self>, reason: DisconnectReason
+    ) throws {}
+}

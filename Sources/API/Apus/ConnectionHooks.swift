@@ -1,0 +1,93 @@
+import AccessCore
+import ClientProtocol
+import ConnectionCore
+import TimeAndChance
+
+/// Provides an actor's connections as of its last turn.
+package protocol ConnectionSource: Sendable {
+    var book: ConnectionBook { get }
+}
+
+/// The declarations of a kind that accepts connections.
+package struct ConnectionRules: Sendable {
+    package var options: ConnectionOptions
+    package var signals: Set<String>
+    /// Fails with `actor.validation_error` if the parameters of `onConnect` cannot be decoded.
+    package var validate: @Sendable ([UInt8]) throws(ActorError) -> Void
+
+    /// - Returns: nil if the kind does not implement `onConnect`.
+    init?<Definition: DurableActor>(_ definition: Definition) {
+        guard Definition.ConnectOutput.self != NoConnectHandler.self else { return nil }
+        options = definition.connectionOptions
+        let members = DeclarationTable<Definition.Events>.shared.members
+        signals = Set(members.filter { $0.declared is any SignalDeclaration }.map(\.name))
+        validate = { bytes throws(ActorError) in
+            _ = try PayloadCoding.decodeInput(Definition.ConnectionParameters.self, from: bytes)
+        }
+    }
+}
+
+/// The turns that open and end connections.
+package protocol ConnectionHooks: Sendable {
+    /// Runs `onConnect`, and throws its error.
+    func connect(
+        _ record: ConnectionRecord, parameters: [UInt8], now: Timestamp, caller: RequestContext?
+    )
+        throws -> TurnEffects
+    /// Runs `onDisconnect`, and deletes the ended connection.
+    func disconnect(_ record: ConnectionRecord, now: Timestamp) throws -> TurnEffects
+}
+
+extension TypedInstance: ConnectionHooks {
+    package func connect(
+        _ record: ConnectionRecord, parameters: [UInt8], now: Timestamp, caller: RequestContext?
+    ) throws -> TurnEffects {
+        let parameters = try PayloadCoding.decodeInput(Definition.ConnectionParameters.self, from: parameters)
+        return try turn(now: now, caller: caller) { turn in
+            var record = record
+            turn.changeConnections { record = $0.begin(record) }
+            var connection = ActorConnection<Definition>(record)
+            _ = try definition.onConnect(&turn, &connection, parameters: parameters)
+            guard connection.id == record.id else {
+                throw ActorError.badRequest("onConnect must not replace its connection with another one")
+            }
+            turn.changeConnections { try $0.accept(connection.record()) }
+        }.effects
+    }
+
+    package func disconnect(_ record: ConnectionRecord, now: Timestamp) throws -> TurnEffects {
+        try turn(now: now) { turn in
+            turn.changeConnections { $0.remove(record) }
+            try notify(&turn, ofEnded: record)
+        }.effects
+    }
+
+    /// Runs the outstanding `onDisconnect` calls in the turn that destroys the actor.
+    func disconnectAll(_ turn: inout Turn<Definition>) throws {
+        var ended: [ConnectionRecord] = []
+        turn.changeConnections { ended = $0.endAll() }
+        for record in ended { try notify(&turn, ofEnded: record) }
+    }
+
+    private func notify(_ turn: inout Turn<Definition>, ofEnded record: ConnectionRecord) throws {
+        try definition.onDisconnect(&turn, ActorConnection(record), reason: record.ending ?? .actorDestroyed)
+    }
+
+    func connectionDraft(for caller: RequestContext?) -> ConnectionDraft {
+        ConnectionDraft(
+            connections?.book ?? ConnectionBook(), session: caller?.connection, subject: caller?.subject)
+    }
+}
+
+extension KindDefinition {
+    /// Declarations that have no effect, because the kind's `onConnect` is missing or is not recognized.
+    var connectionSlips: [String] {
+        guard connections == nil else { return [] }
+        let hasSignals = DeclarationTable<Definition.Events>.shared.members.contains {
+            $0.declared is any SignalDeclaration
+        }
+        guard hasSignals || UncalledMethods.exists("onConnect", in: Definition.self, mentioning: ["4TurnV"])
+        else { return [] }
+        return [ActorError.connectionsUnsupported(kind: name).message]
+    }
+}

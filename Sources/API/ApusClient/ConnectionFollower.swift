@@ -1,0 +1,87 @@
+import ApusIdentifiers
+import ClientProtocol
+import ClientRouting
+import ConnectionCore
+import Synchronization
+
+/// Keeps the streamed request of one connection open, and passes its values to an inbox.
+///
+/// The client's routing resumes a stream while it finds a node within its own limits. This loop covers longer
+/// outages, and opens a new connection if the old one has timed out.
+final class ConnectionFollower: Sendable {
+    private static let lastNumber = Atomic<UInt64>(0)
+
+    let inbox: ConnectionInbox
+    private let client: ApusConnection
+    private let address: ActorAddress
+    private let input: ConnectionInput
+    /// See `ConnectionKey.number`; nil once there is nothing left to close.
+    private let number: Mutex<UInt64?>
+
+    init(_ client: ApusConnection, _ address: ActorAddress, _ input: ConnectionInput) {
+        (self.client, self.address, self.input) = (client, address, input)
+        inbox = ConnectionInbox(
+            bufferedMax: client.configuration.bufferedEventsMax, followsPresence: input.followsPresence)
+        number = Mutex(Self.takeNumber())
+    }
+
+    private static func takeNumber() -> UInt64 { lastNumber.add(1, ordering: .relaxed).newValue }
+
+    func run() async {
+        var (position, failures, wasOpen) = (String?.none, 0, false)
+        while !Task.isCancelled, let current = number.withLock({ $0 }) {
+            var input = input
+            input.number = current
+            let action = ConnectionRequest.Command.connect.action
+            do {
+                for try await value in client.stream(address, action, input.document, after: position) {
+                    inbox.receive(value.payload, isNewConnection: wasOpen && position == nil)
+                    (position, failures, wasOpen) = (value.position, 0, true)
+                }
+            } catch let error as ActorError where wasOpen && Self.hasTimedOut(error) {
+                position = nil
+                number.withLock { $0 = Self.takeNumber() }
+            } catch {
+                let isClosedHere = Task.isCancelled || error as? ClientError == .closed
+                guard !isClosedHere, wasOpen, Self.isTemporary(error) else {
+                    if (error as? ActorError)?.is(.connectionClosed) == true { number.withLock { $0 = nil } }
+                    return inbox.finish(throwing: isClosedHere ? nil : error)
+                }
+            }
+            let pause = Duration.milliseconds(min(10_000, 25 << min(failures, 10)))
+            failures += 1
+            try? await Task.sleep(for: pause * Double.random(in: 0.5...1))
+        }
+        inbox.finish(throwing: nil)
+    }
+
+    private static func hasTimedOut(_ error: ActorError) -> Bool {
+        error.is(.connectionClosed) && error.metadata["reason"] == DisconnectReason.timedOut.name
+    }
+
+    private static func isTemporary(_ error: any Error) -> Bool {
+        guard let error = error as? ActorError else { return true }
+        return error.httpStatus >= 500 || error.httpStatus == 429 || error.group == "node"
+            || error.is(.outcomeUnknown) || error.is(.sessionExpired)
+    }
+
+    func signal(_ name: String, _ payload: Payload) async throws {
+        guard let current = number.withLock({ $0 }) else { throw DisconnectReason.left.error }
+        var input = ConnectionInput(number: current)
+        (input.name, input.payload) = (name, payload)
+        _ = try await unwrapped { () async throws(ClientError) in
+            try await client.call(address, ConnectionRequest.Command.signal.action, input.document)
+        }
+    }
+
+    /// Tells the actor that the client has left. The request is sent even if the caller's task is cancelled.
+    func leave() async {
+        guard let current = number.withLock({ $0.take() }) else { return }
+        let call = RequestFrame.Operation.call(
+            action: ConnectionRequest.Command.disconnect.action,
+            input: ConnectionInput(number: current).document)
+        await withCheckedContinuation { continuation in
+            client.submit(address, call, timeout: client.configuration.timeout) { _ in continuation.resume() }
+        }
+    }
+}

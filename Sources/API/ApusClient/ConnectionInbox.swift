@@ -1,0 +1,140 @@
+import Apus
+import ClientProtocol
+import ClientRouting
+import Synchronization
+
+/// Sorts the values of a connection into one sequence for each event and signal, and tracks presence.
+final class ConnectionInbox: Sendable {
+    enum Topic: Hashable {
+        case event(String)
+        case signal(String)
+        case gap
+        /// The connection is accepted, and the first presence snapshot has arrived.
+        case opened
+    }
+
+    struct Item: Sendable {
+        var payload = Payload.null
+        var sender: (id: ConnectionID, user: String)?
+    }
+
+    typealias Values = AsyncThrowingStream<Item, any Error>
+    typealias PresenceUpdates = AsyncThrowingStream<[String: Payload], any Error>
+
+    private struct State {
+        var identity = (id: ConnectionID(rawValue: 0), user: "")
+        var readers: [Topic: [Values.Continuation]] = [:]
+        /// The sequences that have values and no reader yet.
+        var unclaimed: [Topic: Values] = [:]
+        var presenceReaders: [PresenceUpdates.Continuation] = []
+        var presence: [String: Payload] = [:]
+        /// The presence while a snapshot or a batch arrives in parts.
+        var partial: [String: Payload]?
+        var end: (any Error)??
+    }
+
+    private let state = Mutex(State())
+    private let bufferedMax: Int
+    private let followsPresence: Bool
+
+    init(bufferedMax: Int, followsPresence: Bool) {
+        (self.bufferedMax, self.followsPresence) = (bufferedMax, followsPresence)
+    }
+
+    var identity: (id: ConnectionID, user: String) { state.withLock { $0.identity } }
+    var presence: [String: Payload] { state.withLock { $0.presence } }
+
+    // MARK: Reading
+
+    func values(of topic: Topic) -> Values {
+        state.withLock { $0.unclaimed.removeValue(forKey: topic) ?? addReader(of: topic, &$0) }
+    }
+
+    private func addReader(of topic: Topic, _ state: inout State) -> Values {
+        let policy: Values.Continuation.BufferingPolicy =
+            switch topic {
+            case .event: .bufferingOldest(bufferedMax)
+            case .signal: .bufferingNewest(bufferedMax)
+            case .gap, .opened: .bufferingNewest(1)
+            }
+        let (values, reader) = Values.makeStream(bufferingPolicy: policy)
+        if let end = state.end { reader.finish(throwing: end) }
+        state.readers[topic, default: []].append(reader)
+        return values
+    }
+
+    func presenceUpdates() -> PresenceUpdates {
+        let (updates, reader) = PresenceUpdates.makeStream(bufferingPolicy: .bufferingNewest(1))
+        state.withLock { state in
+            reader.yield(state.presence)
+            if let end = state.end { reader.finish(throwing: end) }
+            state.presenceReaders.append(reader)
+        }
+        return updates
+    }
+
+    // MARK: Receiving
+
+    /// - Parameter isNewConnection: whether the value is the first after the previous connection timed out.
+    func receive(_ value: Payload, isNewConnection: Bool) {
+        let bytes = value.bytes
+        guard let members = try? JSONSlice.members(of: bytes.span) else { return }
+        func text(_ name: String) -> String? { members[name]?.string(in: bytes.span) }
+        func payload(_ name: String) -> Payload { members[name]?.payload(in: bytes.span) ?? .null }
+        let sender = text("id").flatMap(ConnectionID.init(_:)).map { (id: $0, user: text("user") ?? "") }
+        state.withLock { state in
+            if isNewConnection { publish(Item(), to: .gap, &state) }
+            switch text("type") {
+            case "connected":
+                state.identity = sender ?? state.identity
+                if !followsPresence { publish(Item(), to: .opened, &state) }
+            case "event": publish(Item(payload: payload("payload")), to: .event(text("name") ?? ""), &state)
+            case "signal":
+                let item = Item(payload: payload("payload"), sender: sender)
+                publish(item, to: .signal(text("name") ?? ""), &state)
+            case "gap": publish(Item(), to: .gap, &state)
+            case "presence":
+                var users = members["reset"] == nil ? state.partial.take() ?? state.presence : [:]
+                let changed = payload("users").bytes
+                for (user, value) in (try? JSONSlice.members(of: changed.span)) ?? [:] {
+                    users[user] = value.payload(in: changed.span)
+                }
+                for user in members["left"]?.strings(in: bytes.span) ?? [] { users[user] = nil }
+                if members["more"] == nil { publish(presence: users, &state) } else { state.partial = users }
+            default: break
+            }
+        }
+    }
+
+    private func publish(_ item: Item, to topic: Topic, _ state: inout State) {
+        if state.readers[topic]?.isEmpty ?? true, state.unclaimed[topic] == nil {
+            let values = addReader(of: topic, &state)
+            state.unclaimed[topic] = values
+        }
+        state.readers[topic]?.removeAll { reader in
+            switch reader.yield(item) {
+            case .terminated: return true
+            case .dropped:
+                guard case .event = topic else { return false }
+                reader.finish(throwing: ClientError.slowConsumer(limit: bufferedMax))
+                return true
+            default: return false
+            }
+        }
+    }
+
+    private func publish(presence: [String: Payload], _ state: inout State) {
+        (state.presence, state.partial) = (presence, nil)
+        state.presenceReaders.removeAll { if case .terminated = $0.yield(presence) { true } else { false } }
+        publish(Item(), to: .opened, &state)
+    }
+
+    /// Ends all sequences after their buffered values.
+    func finish(throwing error: (any Error)?) {
+        state.withLock { state in
+            state.end = .some(error)
+            for reader in state.readers.values.joined() { reader.finish(throwing: error) }
+            for reader in state.presenceReaders { reader.finish(throwing: error) }
+        }
+    }
+}

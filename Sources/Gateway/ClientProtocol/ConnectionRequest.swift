@@ -1,0 +1,45 @@
+/// An operation on the connections of an actor. docs/reference/protocol.md describes the documents.
+///
+/// Clients and nodes send it as a call of a reserved action, which an older node rejects as unknown.
+public struct ConnectionRequest: Hashable, Sendable {
+    public enum Command: String, CaseIterable, Sendable {
+        /// Opens or resumes the caller's connection. The reply is streamed.
+        case connect
+        /// Closes the caller's connection.
+        case disconnect
+        /// Sends a signal to the other connections.
+        case signal
+        /// Returns a page of the open connections.
+        case list = "connections"
+        /// Closes the connections whose grace period has ended. Only the owning node sends it.
+        case expire
+
+        /// The name of the reserved action.
+        public var action: String { "apus:" + rawValue }
+    }
+
+    public var command: Command
+    public var document: Payload
+
+    public init(_ command: Command, _ document: Payload = .null) {
+        self.command = command
+        self.document = document
+    }
+
+    init?(action: String, input: Payload) {
+        guard action.hasPrefix("apus:"), let command = Command(rawValue: String(action.dropFirst(5))),
+            command != .expire
+        else { return nil }
+        self.init(command, input)
+    }
+
+    /// Requests a page of connections. The owner validates both parameters.
+    package static func list(after: String?, limit: String?) -> ConnectionRequest {
+        var json = JSONText()
+        json.object { json in
+            if let after { json.member("after") { $0.string(after) } }
+            if let limit { json.member("limit") { $0.string(limit) } }
+        }
+        return ConnectionRequest(.list, Payload(json.bytes))
+    }
+}
