@@ -58,5 +58,11 @@ struct Shop: Registry {
 /// The program of docs/operating/managing-runs.md.
 @main
 struct SteeredShop {
-    static func main() async throws { try await ApusNode.run(Shop()) }
+    static func main() async throws {
+        if release == "showroom" {
+            try await ApusNode.run(Showroom())
+        } else {
+            try await ApusNode.run(Shop())
+        }
+    }
 }

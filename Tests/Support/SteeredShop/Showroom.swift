@@ -1,0 +1,89 @@
+import Apus
+import ApusHTTP
+
+/// The kinds that the inspector's browser tests and screenshots use, served with `RELEASE=showroom`.
+struct Showroom: Registry {
+    let order = CustomerOrder()
+    let shipment = Shipment()
+    let mailer = Mailer()
+}
+
+/// Is charged, shipped by child runs, and confirmed by mail.
+struct CustomerOrder: DurableActor {
+    struct Input: Codable, Sendable {
+        var customer: String
+        var cents: Int
+    }
+
+    struct State: DurableState {
+        var customer = ""
+        var cents = 0
+    }
+
+    static let progress = DurableStream<String>("progress")
+
+    func onCreate(_ turn: inout Turn<Self>, input: Input?) throws {
+        turn.state = State(customer: input?.customer ?? "", cents: input?.cents ?? 0)
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> String {
+        let id = workflow.key.description
+        let slowly = RetryPolicy(retries: 8, initial: .minutes(10), cap: .hours(1))
+        try await workflow.step("reserve-stock", retry: slowly) { attempt in
+            _ = try await HTTP.post("\(services)/stock/\(id)", json: id)
+            try await attempt.emit("reserved", to: Self.progress)
+        }
+        try await workflow.step("charge-card", retry: .upTo(2)) { attempt in
+            _ = try await HTTP.post("\(services)/charges/\(id)", json: id)
+            try await attempt.emit("charged", to: Self.progress)
+        }
+        try await workflow.start("start-shipment", \Showroom.shipment, id, input: 2, endOfParent: .cancels)
+        let result = try await workflow.awaitRun("shipment", \Showroom.shipment, id)
+        try await workflow.turn("confirm") { turn in
+            turn.send(id, to: \.outgoing, of: \Showroom.mailer, key: "receipts")
+        }
+        return result
+    }
+}
+
+/// Ships one parcel itself, or starts a child run for each of several parcels.
+struct Shipment: DurableActor {
+    typealias Input = Int
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> String {
+        let (id, parcels) = (workflow.key.description, try workflow.input ?? 1)
+        guard parcels > 1 else {
+            try await workflow.step("print-label") { _ = try await HTTP.post("\(services)/labels", json: id) }
+            return "shipped"
+        }
+        for parcel in 1...parcels {
+            try await workflow.start("start-\(parcel)", \Showroom.shipment, "\(id)-\(parcel)", input: 1)
+        }
+        for parcel in 1...parcels {
+            _ = try await workflow.awaitRun("parcel-\(parcel)", \Showroom.shipment, "\(id)-\(parcel)")
+        }
+        return "shipped in \(parcels) parcels"
+    }
+}
+
+/// Sends receipts. Those that the mail service rejects become dead letters.
+struct Mailer: DurableActor {
+    struct Queues: Declarations {
+        let outgoing = Queue<String>(deadLetter: "bounced")
+        let bounced = Queue<String>()
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.loop("mails") { mails in
+            do {
+                _ = try await mails.loop("mail", state: 0) { mail, _ in
+                    let order = try await mail.next("receipt", from: \.outgoing).body
+                    try await mail.step("send", retry: .never) {
+                        _ = try await HTTP.post("\(services)/mail/\(order)", json: order)
+                    }
+                    return LoopStep<Int>.done(0)
+                }
+            } catch is StepFailure {}
+        }
+    }
+}
