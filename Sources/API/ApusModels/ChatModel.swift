@@ -8,12 +8,26 @@ public protocol ChatModel: Sendable {
     /// The model waits for `onDelta` before it continues. An error from `onDelta` ends the call.
     /// - Throws: ``ModelError``, or `CancellationError` if the task is cancelled.
     func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse
+
+    /// Names the model in traces. The default is `nil`.
+    var identity: ModelIdentity? { get }
+}
+
+/// The names of a model and its provider, as traces show them.
+public struct ModelIdentity: Hashable, Sendable {
+    /// The provider or its protocol, such as `openai`.
+    public var provider: String
+    public var name: String
+
+    public init(provider: String, name: String) { (self.provider, self.name) = (provider, name) }
 }
 
 /// A function that receives the pieces of a response in order.
 public typealias ModelDeltaHandler = (ModelDelta) async throws -> Void
 
 extension ChatModel {
+    public var identity: ModelIdentity? { nil }
+
     /// Generates the next assistant message without observing its pieces.
     public func respond(to request: ModelRequest) async throws -> ModelResponse {
         try await respond(to: request) { _ in }

@@ -6,7 +6,7 @@ import ApusModels
 /// ```swift
 /// let model = AnthropicModel("claude-sonnet-4-5")
 /// ```
-public struct AnthropicModel: ChatModel, CustomStringConvertible {
+public struct AnthropicModel: ProviderModel {
     /// The header that carries the API key.
     public enum KeyHeader: Sendable {
         /// `X-API-Key: KEY`
@@ -15,13 +15,7 @@ public struct AnthropicModel: ChatModel, CustomStringConvertible {
         case bearer
     }
 
-    public var name: String
-    /// Headers to add to each request, such as `anthropic-beta`.
-    public var headers: [String: String]
-    /// Members to add to each request's body, such as `["thinking": ["type": "adaptive"]]`.
-    public var extraBody: RawJSON
-    /// The longest time that the server may send nothing, or `nil` for no limit.
-    public var idleTimeout: Duration? = .seconds(300)
+    public var settings: ProviderSettings
     /// The output limit for a request that sets none. The API requires one.
     public var defaultOutputTokensMax = 8_192
     /// The value of the `anthropic-version` header.
@@ -35,9 +29,7 @@ public struct AnthropicModel: ChatModel, CustomStringConvertible {
         _ name: String, baseURL: String? = nil, apiKey: String? = nil, headers: [String: String] = [:],
         extraBody: RawJSON = [:]
     ) {
-        self.name = name
-        self.headers = headers
-        self.extraBody = extraBody
+        settings = ProviderSettings(name: name, headers: headers, extraBody: extraBody)
         endpoint = ProviderEndpoint(
             baseURL: baseURL, apiKey: apiKey, variables: "ANTHROPIC", defaultURL: "https://api.anthropic.com"
         ) { base in
@@ -45,8 +37,7 @@ public struct AnthropicModel: ChatModel, CustomStringConvertible {
         }
     }
 
-    /// The model's name. The API key is omitted.
-    public var description: String { "AnthropicModel(\(name))" }
+    public var identity: ModelIdentity? { ModelIdentity(provider: "anthropic", name: settings.name) }
 
     public func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
         var fields = ["anthropic-version": apiVersion]
@@ -54,11 +45,11 @@ public struct AnthropicModel: ChatModel, CustomStringConvertible {
         case .apiKey: fields["x-api-key"] = endpoint.apiKey
         case .bearer: fields["authorization"] = endpoint.apiKey.map { "Bearer \($0)" }
         }
-        for (name, value) in headers { fields[name.lowercased()] = value }
         let writer = AnthropicRequest(
-            model: name, defaultOutputTokensMax: defaultOutputTokensMax, extraBody: extraBody)
+            model: settings.name, defaultOutputTokensMax: defaultOutputTokensMax,
+            extraBody: settings.extraBody)
         return try await endpoint.respond(
-            body: writer.body(of: request), headers: fields, idleTimeout: idleTimeout,
+            body: writer.body(of: request), headers: fields, settings: settings,
             decoder: AnthropicDecoder(), onDelta: onDelta)
     }
 }

@@ -7,7 +7,7 @@ import ApusModels
 /// let hosted = OpenAIModel("gpt-5")
 /// let local = OpenAIModel("qwen3", baseURL: "http://localhost:11434/v1")
 /// ```
-public struct OpenAIModel: ChatModel, CustomStringConvertible {
+public struct OpenAIModel: ProviderModel {
     /// The request member that limits the length of a response.
     public enum OutputLimitName: String, Sendable {
         /// OpenAI's reasoning models accept only this name.
@@ -16,13 +16,7 @@ public struct OpenAIModel: ChatModel, CustomStringConvertible {
         case maxTokens = "max_tokens"
     }
 
-    public var name: String
-    /// Headers to add to each request.
-    public var headers: [String: String]
-    /// Members to add to each request's body, such as `["reasoning_effort": "low"]`.
-    public var extraBody: RawJSON
-    /// The longest time that the server may send nothing, or `nil` for no limit.
-    public var idleTimeout: Duration? = .seconds(300)
+    public var settings: ProviderSettings
     /// Defaults to `max_completion_tokens` for OpenAI and Azure, and to `max_tokens` for other servers.
     public var outputLimitName: OutputLimitName
     private let endpoint: ProviderEndpoint
@@ -32,9 +26,7 @@ public struct OpenAIModel: ChatModel, CustomStringConvertible {
         _ name: String, baseURL: String? = nil, apiKey: String? = nil, headers: [String: String] = [:],
         extraBody: RawJSON = [:]
     ) {
-        self.name = name
-        self.headers = headers
-        self.extraBody = extraBody
+        settings = ProviderSettings(name: name, headers: headers, extraBody: extraBody)
         endpoint = ProviderEndpoint(
             baseURL: baseURL, apiKey: apiKey, variables: "OPENAI", defaultURL: "https://api.openai.com/v1"
         ) { base in
@@ -44,17 +36,15 @@ public struct OpenAIModel: ChatModel, CustomStringConvertible {
         outputLimitName = isOpenAI ? .maxCompletionTokens : .maxTokens
     }
 
-    /// The model's name. The API key is omitted.
-    public var description: String { "OpenAIModel(\(name))" }
+    public var identity: ModelIdentity? { ModelIdentity(provider: "openai", name: settings.name) }
 
     public func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
         var fields: [String: String] = [:]
         fields["authorization"] = endpoint.apiKey.map { "Bearer \($0)" }
-        for (name, value) in headers { fields[name.lowercased()] = value }
         let writer = OpenAIRequest(
-            model: name, outputLimitName: outputLimitName.rawValue, extraBody: extraBody)
+            model: settings.name, outputLimitName: outputLimitName.rawValue, extraBody: settings.extraBody)
         return try await endpoint.respond(
-            body: writer.body(of: request), headers: fields, idleTimeout: idleTimeout,
+            body: writer.body(of: request), headers: fields, settings: settings,
             decoder: OpenAIDecoder(idPrefix: "call_\(request.messages.count)"), onDelta: onDelta)
     }
 }

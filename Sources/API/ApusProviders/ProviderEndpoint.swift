@@ -41,15 +41,16 @@ struct ProviderEndpoint: Sendable {
 
     /// Sends exactly one request, and decodes its stream.
     func respond(
-        body: RawJSON, headers: [String: String], idleTimeout: Duration?, decoder: some ResponseDecoder,
+        body: RawJSON, headers: [String: String], settings: ProviderSettings, decoder: some ResponseDecoder,
         onDelta: ModelDeltaHandler
     ) async throws -> ModelResponse {
         var call = HTTPCall("POST", url, headers: headers, body: body.bytes, timeout: nil)
+        for (name, value) in settings.headers { call.headers[name.lowercased()] = value }
         call.headers["Content-Type"] = "application/json"
         call.headers["Accept"] = "text/event-stream"
         // A compressing proxy holds tokens back until it has a full block.
         call.headers["Accept-Encoding"] = "identity"
-        call.idleTimeout = idleTimeout
+        call.idleTimeout = settings.idleTimeout
         call.answerBytesMax = 16 << 20
         // Each attempt is a new generation that the provider bills, so it must never be resent silently.
         call.sendsIdempotencyKey = false
