@@ -17,6 +17,8 @@ let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
 let jwtKit: Target.Dependency = .product(
     name: "JWTKit", package: "jwt-kit", condition: .when(traits: ["JWT"]))
+let metrics: Target.Dependency = .product(name: "CoreMetrics", package: "swift-metrics")
+let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
 
 // MARK: The floors
 
@@ -237,7 +239,8 @@ let package = Package(
         host(
             "ClientGateway", in: "Gateway",
             [
-                "CApusInspector", "AccessCore", "ClientProtocol", "SessionCore", "TLSChannel", "TLSStream",
+                "ApusTracing", "CApusInspector", "AccessCore", "ClientProtocol", "SessionCore", "TLSChannel",
+                "TLSStream",
                 "CApusOpenSSL", "ReplyChannels", logging,
             ] + nio),
 
@@ -279,15 +282,21 @@ let package = Package(
         authoring("ApusModelWire", ["Apus", "ApusEventStream", "ApusModels"]),
         client(
             "ApusClient",
-            ["Apus", "StreamCore", "ConnectionCore", "ClientProtocol", "ClientRouting", "HTTPCalls", logging]
+            [
+                "Apus", "ApusTracing", "StreamCore", "ConnectionCore", "ClientProtocol", "ClientRouting",
+                "HTTPCalls", logging,
+            ]
                 + nio),
         host(
             "ApusHTTP", in: "API",
-            ["Apus", "ApusEventStream", "ClientProtocol", "HTTPCalls", "SQLValues", deque, httpClient] + nio),
+            [
+                "Apus", "ApusTracing", "ApusEventStream", "ClientProtocol", "HTTPCalls", "SQLValues", deque,
+                httpClient,
+            ] + nio),
         host(
             "ApusProviders", in: "API",
             ["Apus", "ApusEventStream", "ApusHTTP", "ApusModelWire", "ApusModels"]),
-        host("ApusAgents", in: "API", ["Apus", "ApusModels", "ApusProviders", httpTypes]),
+        host("ApusAgents", in: "API", ["Apus", "ApusTracing", "ApusModels", "ApusProviders", httpTypes]),
         host(
             "NodeAssembly", in: "API",
             [
@@ -298,7 +307,8 @@ let package = Package(
         program(
             "ApusNode", in: "API",
             [
-                "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "MeshProtocol",
+                metrics, lifecycle, "ActorHost", "Apus", "ClientGateway", "ClientProtocol",
+                "ClusterMembership", "MeshProtocol",
                 "NodeAssembly", "CApusGuests", "AccessCore", "JWTAuthentication",
                 .target(name: "ApusHTTP", condition: .when(traits: ["JWT"])), logging, arguments,
             ]),
@@ -381,6 +391,7 @@ let package = Package(
         supportingProgram("apus-proxy", ["FaultProxy"]),
 
         support("TestAids", []),
+        support("RecordedTraces", [tracing]),
         support("CuttingProxy", nio),
 
         // Actors for tests
@@ -420,7 +431,7 @@ let package = Package(
         tests(
             of: "ActorHost", in: "Actors",
             [
-                "ReplyChannels", "StreamCore",
+                "RecordedTraces", "ReplyChannels", "StreamCore",
                 "Apus", "WorkflowTrials", "RogueActors", "PartitionStore", "ClientProtocol", "MailboxCore",
                 "WorkflowCore", "DeclaredTypes", "TestAids", "ScheduleCore", "TimeZones", logging,
             ]),
@@ -485,7 +496,8 @@ let package = Package(
         tests(
             "NodeTests", in: "API",
             [
-                "AccessCore", "ApusTesting", "JWTAuthentication", "StubHTTPServer",
+                "RecordedTraces", "StubHTTPServer", "ApusHTTP", metrics, lifecycle, "AccessCore",
+                "ApusTesting", "JWTAuthentication", "StubHTTPServer",
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
                 "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy",
@@ -495,14 +507,15 @@ let package = Package(
         tests(
             of: "ApusAgents", in: "API",
             [
-                "ActorHost", "ApusClient", "ApusHTTP", "ApusTesting", "ClientProtocol", "PythonPrograms",
+                "RecordedTraces", "ActorHost", "ApusClient", "ApusHTTP", "ApusTesting", "ClientProtocol",
+                "PythonPrograms",
                 "ScriptedModelServer",
                 "StoreInMemory",
             ]),
         tests(
             "ProductTests", in: "API",
             [
-                "JWTAuthentication",
+                "RecordedTraces", "StubHTTPServer", "ApusHTTP", "JWTAuthentication",
                 "ApusAgents",
                 "ApusClient", "ReplyChannels", "StreamCore",
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "HTTPCalls",

@@ -1,4 +1,5 @@
 import ApusIdentifiers
+import ApusTracing
 import ClientProtocol
 import ClientRouting
 import NIOCore
@@ -138,8 +139,11 @@ extension ApusConnection {
             reply(.failure(.actor(refusal)))
             return nil
         }
+        let trace = TraceSpan.outgoingTrace
         let result = begin { core, now, effects in
-            core.begin(actor, operation, deadline: timeout.map { now + $0 }, now: now, &effects, reply: reply)
+            core.begin(
+                actor, operation, deadline: timeout.map { now + $0 }, trace: trace, now: now, &effects,
+                reply: reply)
         }
         switch result {
         case .success(let id): return id

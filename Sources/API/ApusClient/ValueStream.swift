@@ -1,5 +1,6 @@
 import Apus
 import ApusIdentifiers
+import ApusTracing
 import ClientProtocol
 import ClientRouting
 import Synchronization
@@ -106,9 +107,11 @@ final class StreamReader: Sendable {
         if let position, !ReplyPart.isValid(position: position) { throw ActorError.invalidPosition }
         self.connection = connection
         let limit = timeout ?? connection.configuration.timeout
+        let trace = TraceSpan.outgoingTrace
         id = try connection.begin { [buffer] core, now, effects in
             core.beginStream(
-                actor, operation, credit: Self.window, after: position, deadline: now + limit, now: now,
+                actor, operation, credit: Self.window, after: position, deadline: now + limit, trace: trace,
+                now: now,
                 &effects, receive: { buffer.append(StreamedValue(payload: $0, position: $1)) },
                 reply: { buffer.finish(with: $0.map { _ in }) })
         }.get()

@@ -1,3 +1,4 @@
+import ApusTracing
 import AsyncHTTPClient
 import NIOCore
 import NIOHTTP1
@@ -31,9 +32,10 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
     }
 
     private let permit: ServerGate.Permit
+    private let span: TraceSpan?
     private let state = Mutex(State())
 
-    init(permit: ServerGate.Permit) { self.permit = permit }
+    init(permit: ServerGate.Permit, span: TraceSpan?) { (self.permit, self.span) = (permit, span) }
 
     func start(
         _ request: HTTPClient.Request, on client: HTTPClient, deadline: NIODeadline?, idleTimeout: Duration?
@@ -125,6 +127,7 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
         before.timer?.cancel()
         before.pause?.succeed()
         permit.release(succeeded: succeeded)
+        span?.end(outcome, status: before.head.map { Int($0.status.code) })
         for reader in before.readers { reader.resume() }
     }
 

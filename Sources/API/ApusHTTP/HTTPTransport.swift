@@ -1,4 +1,5 @@
 import Apus
+import ApusTracing
 import AsyncHTTPClient
 import NIOCore
 import NIOHTTP1
@@ -70,9 +71,11 @@ final class HTTPTransport: Sendable {
         while true {
             let permit = try await gate(for: address.server).enter(timeout: timeout ?? HTTP.defaultTimeout)
             if deadline == nil { deadline = call.timeout.map { .now() + TimeAmount($0) } }
-            let exchange = HTTPExchange(permit: permit)
+            let span = TraceSpan.httpCall(call.method, to: address.server)
+            let exchange = HTTPExchange(permit: permit, span: span)
             exchange.start(
-                request, on: client(ClientKey(proxy: proxy, check: check, pool: permit.pool)),
+                request.continuing(span?.trace),
+                on: client(ClientKey(proxy: proxy, check: check, pool: permit.pool)),
                 deadline: deadline,
                 idleTimeout: call.idleTimeout)
             do {
@@ -104,6 +107,8 @@ final class HTTPTransport: Sendable {
         clients.withLock { clients in
             if let client = clients[key] { return client }
             var configuration = settings.configuration(proxy: key.proxy)
+            // The library's own spans would record URLs, which can contain secrets.
+            configuration.tracing.tracer = nil
             configuration.http1_1ConnectionDebugInitializer = { key.check.verify($0) }
             configuration.http2ConnectionDebugInitializer = { key.check.verify($0) }
             // With several event loops, the body is written after a thread hop. An error response that

@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 import ClientProtocol
 
@@ -5,10 +6,12 @@ extension RoutingCore {
     /// Takes a request, and sends it if a node is there.
     /// - Returns: its id.
     package mutating func begin(
-        _ target: ActorAddress, _ operation: RequestFrame.Operation, deadline: Duration?, now: Duration,
+        _ target: ActorAddress, _ operation: RequestFrame.Operation, deadline: Duration?,
+        trace: TraceContext? = nil, now: Duration,
         _ effects: inout [Effect], reply: @escaping RequestLedger.Reply
     ) -> UInt64 {
         let id = ledger.begin(target, operation, deadline: deadline, reply: reply)
+        if let trace { ledger.pending[id]?.frame.trace = trace }
         place(id, now, &effects)
         return id
     }

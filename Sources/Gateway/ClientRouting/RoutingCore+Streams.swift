@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 import ClientProtocol
 
@@ -11,13 +12,14 @@ extension RoutingCore {
     /// - Returns: The request's ID.
     package mutating func beginStream(
         _ target: ActorAddress, _ operation: RequestFrame.Operation, credit: UInt64, after position: String?,
-        deadline: Duration?, now: Duration, _ effects: inout [Effect],
+        deadline: Duration?, trace: TraceContext? = nil, now: Duration, _ effects: inout [Effect],
         receive: @escaping RequestLedger.Receive, reply: @escaping RequestLedger.Reply
     ) -> UInt64 {
         let id = ledger.begin(target, operation, deadline: deadline, reply: reply)
         ledger.pending[id]?.receive = receive
         ledger.pending[id]?.frame.credit = credit
         ledger.pending[id]?.frame.after = position
+        ledger.pending[id]?.frame.trace = trace
         place(id, now, &effects)
         return id
     }

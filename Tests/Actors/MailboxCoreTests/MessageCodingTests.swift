@@ -46,12 +46,20 @@ struct MessageCodingTests {
             }
             #expect(throws: WireError.self) { try ActorMessage.decode(whole + [0]) }
         }
-        #expect(throws: WireError.version(what: "actor message", found: 2, newest: 1)) {
-            try ActorMessage.decode([2])
+        #expect(throws: WireError.version(what: "actor message", found: 3, newest: 2)) {
+            try ActorMessage.decode([3])
         }
         #expect(throws: WireError.unknown(what: "message content", value: 5)) {
             try ActorMessage.decode(Self.head + [5])
         }
+    }
+
+    @Test func aTracedMessageHasVersionTwo() throws {
+        var message = Self.message(.call(action: "a", input: [8, 9]))
+        message.encodedTrace = [6, 7]
+        let bytes: [UInt8] = [2] + Self.head.dropFirst() + [2, 1, 0x61, 2, 8, 9, 2, 6, 7]
+        #expect(message.encoded() == bytes)
+        #expect(try ActorMessage.decode(bytes) == message)
     }
 
     @Test("W60: batches") func batches() throws {

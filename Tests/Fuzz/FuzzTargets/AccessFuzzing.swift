@@ -23,12 +23,22 @@ extension FuzzTarget {
         return nil
     }
 
-    public static let requestContext = FuzzTarget("RequestContext", corpus: [context.encoded(), [0, 2]]) {
+    public static let requestContext = FuzzTarget(
+        "RequestContext", corpus: [context.encoded(), [0, 2]] + traces
+    ) {
         bytes in
         _ = TraceContext(traceparent: String(decoding: bytes, as: UTF8.self))
-        guard let context = try? RequestContext.decode(bytes) else { return nil }
-        return (try? RequestContext.decode(context.encoded())) == context ? nil : "a context changed"
+        if let trace = try? TraceContext.decodeItem(bytes) {
+            guard (try? TraceContext.decodeItem(trace.encodedItem())) == trace else {
+                return "a trace changed"
+            }
+        }
+        guard let origin = try? RequestOrigin.decode(bytes) else { return nil }
+        return (try? RequestOrigin.decode(origin.encoded() ?? [])) == origin ? nil : "a context changed"
     }
+
+    private static let traces = [RequestOrigin(trace: context.trace).encoded(), context.trace?.encodedItem()]
+        .compactMap { $0 }
 
     private static let context = RequestContext(
         name: "ann", connection: ConnectionID(rawValue: 9),

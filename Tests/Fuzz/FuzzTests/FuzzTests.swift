@@ -87,6 +87,7 @@ struct FuzzTests {
         "AccessCore/AccessBook": "AccessBook",
         "AccessCore/AccessGrant": "AccessBook",
         "AccessCore/RequestContext": "RequestContext",
+        "AccessCore/RequestOrigin": "RequestContext",
         "AccessCore/TraceContext": "RequestContext",
         "ApusModels/TypedSchema": "ToolArguments",
         "TimeZones/ZoneFile": "ZoneFile",

@@ -44,6 +44,19 @@ import Testing
         #expect(throws: WireError.self) { try RequestContext.decode([32, 2]) }
     }
 
+    @Test func goldenBytesOfATraceWithoutAClient() throws {
+        let parent = "00-00000000000000010000000000000002-0000000000000003-01"
+        let trace = try #require(TraceContext(traceparent: parent))
+        let body = [1, 2, 3].flatMap { (low: UInt8) -> [UInt8] in [low, 0, 0, 0, 0, 0, 0, 0] } + [1, 0]
+        #expect(RequestOrigin(trace: trace).encoded() == [0x80] + body)
+        let origin = try RequestOrigin.decode([0x80] + body)
+        #expect(origin.trace == trace && origin.client == nil)
+        #expect(RequestOrigin().encoded() == nil)
+        #expect(trace.encodedItem() == [1] + body)
+        #expect(try TraceContext.decodeItem([1] + body) == trace)
+        #expect(throws: WireError.self) { try TraceContext.decodeItem([2] + body) }
+    }
+
     @Test func goldenBytesWithClaims() throws {
         var context = RequestContext(scopes: .call)
         context.claims = Claims(subject: "a", json: "{}")

@@ -17,6 +17,12 @@ public struct Budget: Hashable, Sendable, Codable {
     /// Allows 20 model calls.
     public static let `default` = Budget(steps: 20)
     public static let unlimited = Budget()
+
+    /// Returns the stricter of each pair of limits.
+    func limited(by other: Budget) -> Budget {
+        func stricter(_ first: Int?, _ second: Int?) -> Int? { first.map { min($0, second ?? $0) } ?? second }
+        return Budget(steps: stricter(steps, other.steps), tokens: stricter(tokens, other.tokens))
+    }
 }
 
 /// The model calls and tokens that an answer or an actor has consumed.
@@ -40,7 +46,7 @@ public struct Usage: Hashable, Sendable, Codable {
 /// The error for a model call that a ``Budget`` does not allow.
 public struct BudgetExceeded: Error, Hashable, Sendable, Codable, CustomStringConvertible {
     public var budget: Budget
-    /// The usage that counts against the budget.
+    /// The usage that counts against the budget, including the grants that other actors hold.
     public var usage: Usage
 
     public var description: String {

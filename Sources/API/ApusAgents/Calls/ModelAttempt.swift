@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import ApusTracing
 import Synchronization
 
 /// One request to a model, passed in memory from the turn that counts it to the step that sends it.
@@ -81,16 +82,21 @@ final class ModelAttempt: Sendable {
         _ model: any ChatModel, to request: ModelRequest, step: StepAttempt, observer: Observer?
     ) async throws -> ModelResponse {
         let isCancelled = CancellationFlag()
+        let span = TraceSpan.modelCall(request, to: model)
         let call = Task {
-            try await model.respond(to: request) { delta in
-                self.note(delta)
-                guard !isCancelled.isSet else { throw CancellationError() }
-                step.heartbeat()
-                try await observer?(delta, step)
+            try await span.asCurrent {
+                try await model.respond(to: request) { delta in
+                    self.note(delta)
+                    guard !isCancelled.isSet else { throw CancellationError() }
+                    step.heartbeat()
+                    try await observer?(delta, step)
+                }
             }
         }
         return try await withTaskCancellationHandler {
-            try await call.value
+            let result = await call.result
+            span?.end(result, usage: state.withLock { $0.cost.reported })
+            return try result.get()
         } onCancel: {
             isCancelled.set()
             guard !state.withLock({ $0.hasResponded }) else { return call.cancel() }

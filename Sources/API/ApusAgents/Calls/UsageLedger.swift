@@ -5,6 +5,7 @@ import ApusModels
 ///
 /// Scopes form a tree: the actor, its answers, and their sub-agents. An attempt is charged to its scope and
 /// all ancestors. It is charged with an estimate before the request is sent, so a crash cannot hide it.
+/// A grant is a leaf scope whose whole budget counts against its ancestors until it is settled.
 struct UsageLedger {
     static let rootScope = "actor"
     /// The scope of the `generate` call whose tool the current task runs.
@@ -14,6 +15,11 @@ struct UsageLedger {
 
     enum Admission: Codable, Sendable {
         case admitted(attempt: Int)
+        case denied(error: BudgetExceeded)
+    }
+
+    enum Reservation: Codable, Sendable {
+        case granted(budget: Budget)
         case denied(error: BudgetExceeded)
     }
 
@@ -73,13 +79,64 @@ struct UsageLedger {
         return Self.scope(ofExchange: exchange.number)
     }
 
+    /// The budget of a scope; `nil` if the scope does not exist.
+    func budget(of scope: String) throws -> Budget? { try lineage(of: scope).first?.budget }
+
+    // MARK: Grants
+
+    private static func scope(ofGrant id: String) -> String { "grant-\(id)" }
+
+    /// The budget of a grant; `nil` unless the grant is reserved.
+    func grant(_ id: String) throws -> Budget? { try budget(of: Self.scope(ofGrant: id)) }
+
+    /// - Parameter shares: The number of parallel grants among which the unused budget is divided.
+    func reserve(_ limit: Budget, shares: Int, as id: String, in scope: String) throws -> Reservation {
+        func share(of total: Int?, used: Int, committed: Int) -> Int? {
+            total.map { min($0 - min($0, committed), max(1, ($0 - min($0, used)) / shares)) }
+        }
+        var granted = limit
+        let reserved = try reservations()
+        for (name, budget) in try lineage(of: scope) {
+            let used = try usage(of: name)
+            let committed = used.including(reserved[name])
+            let available = Budget(
+                steps: share(of: budget.steps, used: used.steps, committed: committed.steps),
+                tokens: share(of: budget.tokens, used: used.totalTokens, committed: committed.totalTokens))
+            guard available.steps != 0, available.tokens != 0 else {
+                return .denied(error: BudgetExceeded(budget: budget, usage: committed))
+            }
+            granted = granted.limited(by: available)
+        }
+        try open(Self.scope(ofGrant: id), parent: scope, budget: granted)
+        return .granted(budget: granted)
+    }
+
+    /// Replaces a grant with the usage of its holder. Does nothing if the grant is already settled.
+    func settle(grant id: String, _ usage: Usage) throws {
+        try add(usage, to: try lineage(of: Self.scope(ofGrant: id)).map(\.name))
+        _ = try close(Self.scope(ofGrant: id))
+    }
+
+    /// The budgets of the unsettled grants below each scope.
+    private func reservations() throws -> [String: [Budget]] {
+        var reserved: [String: [Budget]] = [:]
+        for grant in try db.query(String.self, "SELECT scope FROM agent_usage WHERE scope GLOB 'grant-*'") {
+            let scopes = try lineage(of: grant)
+            for ancestor in scopes.dropFirst() {
+                reserved[ancestor.name, default: []].append(scopes[0].budget)
+            }
+        }
+        return reserved
+    }
+
     // MARK: Attempts
 
     /// Counts an attempt that is about to be sent, unless a budget is exhausted.
     func admit(_ request: ModelRequest, in scope: String, isRetry: Bool) throws -> Admission {
         let scopes = try lineage(of: scope)
+        let reserved = try reservations()
         for (name, budget) in scopes where budget != .unlimited {
-            let usage = try usage(of: name)
+            let usage = try usage(of: name).including(reserved[name])
             if usage.totalTokens >= budget.tokens ?? .max || !isRetry && usage.steps >= budget.steps ?? .max {
                 return .denied(error: BudgetExceeded(budget: budget, usage: usage))
             }
@@ -166,6 +223,20 @@ struct UsageLedger {
                 cached_input_tokens = cached_input_tokens + \(usage.cachedInputTokens)
             WHERE scope IN (\(scopes))
             """)
+    }
+}
+
+extension Usage {
+    /// The usage if the grants are used up.
+    fileprivate func including(_ grants: [Budget]?) -> Usage {
+        // A bound keeps a limit such as `Int.max` from overflowing the sum.
+        func bounded(_ limit: Int?) -> Int { min(max(0, limit ?? 0), 1 << 40) }
+        var usage = self
+        for grant in grants ?? [] {
+            usage.steps += bounded(grant.steps)
+            usage.inputTokens += bounded(grant.tokens)
+        }
+        return usage
     }
 }
 

@@ -86,9 +86,11 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
                     output: try decode(response), messages: Array(request.messages[inputCount...]),
                     finishReason: response.finishReason, usage: usage)
             }
+            let delegations = toolbox.delegations(in: calls)
             let outputs: [ToolOutput] = try await workflow.forEach("\(name)-calls-\(round)", over: calls) {
                 branch, call in
-                try await toolbox.run(call, ToolSite(usageScope: scope), in: &branch)
+                try await toolbox.run(
+                    ToolSite(call: call, delegations: delegations, usageScope: scope), in: &branch)
             }
             request.messages.append(.tool(zip(calls, outputs).map { $1.result(of: $0) }))
             round += 1

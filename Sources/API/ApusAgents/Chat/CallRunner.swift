@@ -11,14 +11,19 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
 
     func run(_ calls: [PendingCall], in workflow: inout Workflow<Definition>) async throws {
         // A single call needs no fork, which saves a commit.
-        guard calls.count > 1 else { return try await run(calls[0], in: &workflow) }
-        try await workflow.forEach("calls", over: calls) { branch, call in try await run(call, in: &branch) }
+        guard calls.count > 1 else { return try await run(calls[0], delegations: 1, in: &workflow) }
+        let delegations = toolbox.delegations(in: calls.map(\.call))
+        try await workflow.forEach("calls", over: calls) { branch, call in
+            try await run(call, delegations: delegations, in: &branch)
+        }
     }
 
-    private func run(_ pending: PendingCall, in workflow: inout Workflow<Definition>) async throws {
+    private func run(
+        _ pending: PendingCall, delegations: Int, in workflow: inout Workflow<Definition>
+    ) async throws {
         let key = pending.key
         if pending.needsApproval, try await !isApproved(key, &workflow) { return }
-        let site = ToolSite<Definition> { turn, output in
+        let site = ToolSite<Definition>(call: pending.call, delegations: delegations) { turn, output in
             let changes = try turn.db.execute(
                 """
                 UPDATE agent_calls SET state = \(output.isError ? ToolUse.State.failed : .succeeded),
@@ -29,7 +34,7 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
             turn.publish(.changed, in: key.message)
             return true
         }
-        try await toolbox.run(pending.call, site, in: &workflow) { [watchesForStop] scope, work in
+        try await toolbox.run(site, in: &workflow) { [watchesForStop] scope, work in
             watchesForStop ? try await Self.runUntilStopped(key, work, &scope) : try await work(&scope)
         }
     }

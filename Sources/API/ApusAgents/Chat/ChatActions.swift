@@ -2,7 +2,7 @@ import Apus
 import ApusModels
 
 /// The actions of a chat. A token with the `call` scope may use them.
-public struct ChatActions<Definition: ChatAgent>: Declarations {
+public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     /// Selects the answers to stop.
     public struct Stop: Codable, Sendable {
         /// The ID of one prompt. The default stops the running answer and all queued answers.
@@ -56,6 +56,8 @@ public struct ChatActions<Definition: ChatAgent>: Declarations {
             }
         }
     }
+
+    public var chat: Self { self }
 
     public init() {}
 }

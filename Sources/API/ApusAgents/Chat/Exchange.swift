@@ -19,11 +19,14 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
     public var id: String?
     /// The default is ``BusyPolicy/queue``.
     public var whenBusy: BusyPolicy?
+    /// A further limit for this answer. It cannot raise the chat's own budgets.
+    public var budget: Budget?
 
-    public init(_ content: String, id: String? = nil, whenBusy: BusyPolicy? = nil) {
+    public init(_ content: String, id: String? = nil, whenBusy: BusyPolicy? = nil, budget: Budget? = nil) {
         self.content = content
         self.id = id
         self.whenBusy = whenBusy
+        self.budget = budget
     }
 
     public init(stringLiteral content: String) { self.init(content) }

@@ -25,6 +25,10 @@ extension Turn where Definition: ChatAgent {
         let id = try prompt.id ?? db.first(String.self, "SELECT lower(hex(randomblob(8)))") ?? ""
         let number = try db.execute("INSERT INTO agent_exchanges (id, status) VALUES (\(id), 'queued')")
         let exchange = Int(number.lastRowID)
+        if let budget = prompt.budget {
+            let scope = UsageLedger.scope(ofExchange: exchange)
+            try UsageLedger(db: db).open(scope, parent: UsageLedger.rootScope, budget: budget)
+        }
         try insert([.text(prompt.content)], at: MessageKey(exchange: exchange, position: 0))
         open(MessageKey(exchange: exchange, position: 1).stream)
         signal(.submitted)
@@ -84,6 +88,9 @@ extension Turn where Definition: ChatAgent {
         }
         if prompt.content.utf8.count > promptBytesMax {
             throw ActorError("invalid_prompt", "the prompt exceeds the limit of \(promptBytesMax) bytes")
+        }
+        if min(prompt.budget?.steps ?? 0, prompt.budget?.tokens ?? 0) < 0 {
+            throw ActorError("invalid_prompt", "the prompt's budget must not be negative")
         }
         if let id = prompt.id, !(1...128).contains(id.utf8.count) || UIMessage.promptID(ofAnswer: id) != nil {
             throw ActorError(

@@ -97,7 +97,9 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
             try turn.db.execute("UPDATE agent_exchanges SET status = 'running' WHERE number = \(number)")
             let (ledger, root) = (UsageLedger(db: turn.db), UsageLedger.rootScope)
             try ledger.open(root, parent: nil, budget: options.totalBudget)
-            try ledger.open(UsageLedger.scope(ofExchange: number), parent: root, budget: options.budget)
+            let scope = UsageLedger.scope(ofExchange: number)
+            let requested = try ledger.budget(of: scope) ?? .unlimited
+            try ledger.open(scope, parent: root, budget: options.budget.limited(by: requested))
             return number
         }
         guard let number else { return }

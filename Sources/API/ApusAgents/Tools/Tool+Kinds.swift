@@ -1,5 +1,6 @@
 import Apus
 import ApusModels
+import ApusTracing
 
 extension Tool {
     /// The result of a tool that returns nothing.
@@ -70,7 +71,8 @@ extension Tool {
     ) -> Tool {
         typed(name, description, needsApproval) { workflow, input, site in
             try await workflow.turn("tool") { turn -> ToolOutput in
-                let output = ToolOutput(try body(&turn, input))
+                let output = ToolOutput(
+                    try TraceSpan.toolCall(site.call).enclosingTurn { try body(&turn, input) })
                 try site.storeOrThrow(output, in: &turn)
                 return output
             }
@@ -98,15 +100,7 @@ extension Tool {
         _ body: @escaping @Sendable (inout Workflow<Definition>, Input) async throws -> Output
     ) -> Tool {
         typed(name, description, needsApproval, isWorkflow: true) { workflow, input, site in
-            // A join records any error of its branch, so every failure leads to compensation.
-            let branch = Branch<Definition, ToolOutput>(name) { scope in
-                try await UsageLedger.$toolScope.withValue(site.usageScope) {
-                    do { return ToolOutput(try await body(&scope, input)) } catch let failure as StepFailure {
-                        throw ToolError(failure.message)
-                    }
-                }
-            }
-            return try await workflow.join("tool", branch)
+            try await workflow.toolBranch(name, site) { try await body(&$0, input) }
         }
     }
 
@@ -150,15 +144,32 @@ extension Tool {
     }
 }
 
-private struct SubAgentInput: Codable, Sendable { var task: String }
+struct SubAgentInput: Codable, Sendable { var task: String }
 
 extension Workflow {
+    /// Runs the body of a workflow tool.
+    mutating func toolBranch<Output: Encodable & SendableMetatype>(
+        _ name: String, _ site: ToolSite<Definition>,
+        _ body: @escaping @Sendable (inout Workflow<Definition>) async throws -> Output
+    ) async throws -> ToolOutput {
+        // A join records any error of its branch, so every failure leads to compensation.
+        let branch = Branch<Definition, ToolOutput>(name) { scope in
+            try await UsageLedger.$toolScope.withValue(site.usageScope) {
+                do { return ToolOutput(try await body(&scope)) } catch let failure as StepFailure {
+                    throw ToolError(failure.message)
+                }
+            }
+        }
+        return try await join("tool", branch)
+    }
+
     fileprivate mutating func toolStep(
         _ site: ToolSite<Definition>, _ retry: RetryPolicy, _ timeout: Duration?,
         _ effect: @escaping @Sendable () async throws -> ToolOutput
     ) async throws -> ToolOutput {
         try await step(
-            "tool", retry: retry, retryIf: { $0 is any RetryAdvising }, timeout: timeout, effect,
+            "tool", retry: retry, retryIf: { $0 is any RetryAdvising }, timeout: timeout,
+            { try await TraceSpan.toolCall(site.call).enclosing(effect) },
             commit: { turn, output in _ = try site.store(&turn, output) })
     }
 }

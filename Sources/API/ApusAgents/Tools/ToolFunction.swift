@@ -19,6 +19,8 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
     let needsApproval: (@Sendable (ToolCall) -> Bool)?
     /// Decodes the arguments. A step or turn execution stores its own result; a workflow execution does not.
     let bind: @Sendable (ToolCall) throws -> Execution
+    /// Runs after a call has failed or was stopped; `nil` unless the tool delegates to another actor.
+    var endDelegation: (@Sendable (inout Workflow<Definition>, ToolSite<Definition>) async throws -> Void)?
 
     init<Input: Sendable>(
         _ definition: ToolDefinition, isWorkflow: Bool = false, approval: ApprovalRule<Input>,
@@ -41,6 +43,11 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
 
 /// The connection between a tool call and the loop that made it.
 struct ToolSite<Definition: DurableActor>: Sendable {
+    let call: ToolCall
+    /// The number of calls in the response that delegate to other actors.
+    let delegations: Int
+    /// Identifies the call's budget grant, if it delegates.
+    var delegationID = ""
     /// The usage scope of a `generate` loop. A chat's scope is found in the database.
     var usageScope: String?
     /// Stores the result in the turn that produced it. Returns `false` if the call already has a result.

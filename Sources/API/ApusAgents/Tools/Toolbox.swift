@@ -1,5 +1,7 @@
 import Apus
 import ApusModels
+import ApusTracing
+import TimeAndChance
 
 /// The tools of one answer. Running a call through the toolbox always yields exactly one result.
 struct Toolbox<Definition: DurableActor>: Sendable {
@@ -49,6 +51,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
 
     func isWorkflow(_ call: ToolCall) -> Bool { functions[call.name]?.isWorkflow ?? false }
 
+    func delegations(in calls: [ToolCall]) -> Int { calls.count { functions[$0.name]?.endDelegation != nil } }
+
     /// Wraps the work of a call, and returns `nil` if the call was stopped or denied.
     typealias Supervisor =
         @Sendable (
@@ -59,9 +63,13 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     /// Runs a call and stores its result. A failure becomes an error result, after any compensation.
     @discardableResult
     func run(
-        _ call: ToolCall, _ site: ToolSite<Definition>, in workflow: inout Workflow<Definition>,
+        _ site: ToolSite<Definition>, in workflow: inout Workflow<Definition>,
         supervisor: Supervisor = { try await $1(&$0) }
     ) async throws -> ToolOutput {
+        let (call, endDelegation) = (site.call, functions[site.call.name]?.endDelegation)
+        var prepared = site
+        if endDelegation != nil { prepared.delegationID = "\(workflow.uuid())" }
+        let site = prepared
         let execution: ToolFunction<Definition>.Execution
         do { execution = try bind(call) } catch {
             return try await fail("\(error)", site, in: &workflow)
@@ -76,21 +84,24 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             } catch let failure as StepFailure { return try await fail(failure.message, site, in: &workflow) }
         }
         // The result is stored inside the scope, so the steps are compensated exactly if it is not stored.
+        let start = workflow.now
         let result = try await workflow.attempt("call", rollback: true) { scope in
             let output = try await supervisor(&scope, work)
             return try await scope.turn("result") { turn -> ToolOutput in
                 guard let output else { throw ToolError(ToolOutput.stopped.content) }
                 try site.storeOrThrow(output, in: &turn)
+                TraceSpan.toolCall(call, elapsed: turn.now.since(start))?.end()
                 return output
             }
         }
+        let message: String
         switch result {
         case .success(let output): return output
-        case .failure(.step(let failure)):
-            return try await fail(failure.message, site, in: &workflow)
-        case .failure(.branches(let failure)):
-            return try await fail(failure.branches.first?.message ?? "\(failure)", site, in: &workflow)
+        case .failure(.step(let failure)): message = failure.message
+        case .failure(.branches(let failure)): message = failure.branches.first?.message ?? "\(failure)"
         }
+        try await endDelegation?(&workflow, site)
+        return try await fail(message, site, since: start, in: &workflow)
     }
 
     private func bind(_ call: ToolCall) throws(ToolError) -> ToolFunction<Definition>.Execution {
@@ -101,11 +112,18 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         do { return try function.bind(call) } catch { throw ToolError("Invalid arguments: \(error).") }
     }
 
+    /// - Parameter start: When a workflow tool started. Other tools have ended their own spans.
     private func fail(
-        _ message: String, _ site: ToolSite<Definition>, in workflow: inout Workflow<Definition>
+        _ message: String, _ site: ToolSite<Definition>, since start: Timestamp? = nil,
+        in workflow: inout Workflow<Definition>
     ) async throws -> ToolOutput {
         let output = ToolOutput(error: message)
-        try await workflow.turn("error") { turn in _ = try site.store(&turn, output) }
+        try await workflow.turn("error") { turn in
+            _ = try site.store(&turn, output)
+            if let start {
+                TraceSpan.toolCall(site.call, elapsed: turn.now.since(start))?.end(error: "ToolError")
+            }
+        }
         return output
     }
 }

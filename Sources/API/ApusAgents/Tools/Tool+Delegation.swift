@@ -1,0 +1,82 @@
+import Apus
+import ApusModels
+
+extension Tool {
+    /// A tool that gives a task to a chat of another kind, and returns that chat's answer.
+    ///
+    /// The other chat's model calls count against `budget` and against the budgets of its callers. Parallel
+    /// calls divide the remaining budget equally. If the calling answer is stopped, the other one is too.
+    /// - Parameters:
+    ///   - name: Up to 64 ASCII letters, digits, underscores and hyphens.
+    ///   - description: Tells the model when to use the tool.
+    ///   - kind: The other chat's kind, as a key path into the registry.
+    ///   - key: The other chat's key. By default, each call creates a new chat.
+    ///   - budget: The most that one call may use.
+    public static func agent<R: Registry, Other: ChatAgent>(
+        _ name: String, _ description: String, kind: any KeyPath<R, Other> & Sendable, key: String? = nil,
+        budget: Budget = .default
+    ) -> Tool where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
+        let schema = TypedSchema(SubAgentInput.self)
+        let delegation = Delegation<Definition, R, Other>(kind: kind, key: key, budget: budget)
+        var function = ToolFunction<Definition>(
+            ToolDefinition(name: name, description: description, inputSchema: schema.json), isWorkflow: true,
+            approval: false, decode: { try schema.decode($0) },
+            execute: { workflow, input, site in
+                try await workflow.toolBranch(name, site) { try await delegation.ask(input.task, site, &$0) }
+            })
+        function.endDelegation = { workflow, site in
+            guard let input = try? schema.decode(site.call) else { return }
+            try await delegation.stop(input.task, site, &workflow)
+        }
+        return Tool(content: .function(function))
+    }
+}
+
+/// The exchange with a sub-agent that is another actor. The ID of the grant is also the ID of the prompt.
+private struct Delegation<Definition: DurableActor, R: Registry, Other: ChatAgent>: Sendable
+where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
+    /// How long each step of a stop waits for a sub-agent that is parked or busy with other prompts.
+    private static var stopTimeout: Duration { .seconds(30) }
+
+    let kind: any KeyPath<R, Other> & Sendable
+    let key: String?
+    let budget: Budget
+
+    func ask(
+        _ task: String, _ site: ToolSite<Definition>, _ workflow: inout Workflow<Definition>
+    ) async throws -> String {
+        let id = site.delegationID
+        let grant = try await workflow.reserveBudget(
+            "reserve", upTo: budget, id: id, shares: site.delegations)
+        let prompt = Prompt(task, id: id, budget: grant.budget)
+        let answer = try await workflow.request("ask", prompt, to: \.chat.prompts, of: kind, key ?? id)
+        try await workflow.settleBudget("settle", grant, usage: answer.usage)
+        guard answer.status == .completed else {
+            throw ToolError(answer.error ?? "the sub-agent's answer was \(answer.status)")
+        }
+        return answer.text
+    }
+
+    /// Stops the sub-agent and settles its usage. Without a response, the grant stays reserved.
+    func stop(
+        _ task: String, _ site: ToolSite<Definition>, _ workflow: inout Workflow<Definition>
+    ) async throws {
+        let (id, timeout) = (site.delegationID, Self.stopTimeout)
+        let reserved: Budget? = try await workflow.turn("grant") { try UsageLedger(db: $0.db).grant(id) }
+        guard let reserved else { return }
+        let (prompt, key) = (Prompt(task, id: id, budget: reserved), key ?? id)
+        do {
+            // The prompt may still wait in the queue, where a stop cannot find it.
+            guard
+                try await workflow.call("submit", kind, key, within: timeout, action: { $0.prompt(prompt) })
+                    != nil
+            else { return }
+            _ = try await workflow.call("stop", kind, key, within: timeout) { $0.stop(.init(id: id)) }
+            let answer = try await workflow.request(
+                "stopped", prompt, to: \.chat.prompts, of: kind, key, within: timeout)
+            guard let answer else { return }
+            try await workflow.settleBudget(
+                "settle", BudgetGrant(id: id, budget: reserved), usage: answer.usage)
+        } catch is ActorError {}
+    }
+}

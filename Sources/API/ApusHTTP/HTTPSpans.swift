@@ -1,0 +1,33 @@
+import Apus
+import ApusTracing
+import AsyncHTTPClient
+import NIOHTTP1
+
+/// Spans in OpenTelemetry's conventions for HTTP clients, without the path, the query and the headers.
+extension TraceSpan {
+    static func httpCall(_ method: String, to server: ServiceAddress.Server) -> TraceSpan? {
+        startChild(method, kind: .client) {
+            $0["http.request.method"] = method
+            $0["server.address"] = server.host
+            $0["server.port"] = server.port
+            $0["url.scheme"] = server.isSecure ? "https" : "http"
+        }
+    }
+
+    func end(_ outcome: Result<Void, any Error>, status: Int?) {
+        annotate { $0["http.response.status_code"] = status }
+        if let status, status >= 400 { return end(error: "\(status)") }
+        if case .failure(let error) = outcome { end(throwing: error) } else { end() }
+    }
+}
+
+extension HTTPClient.Request {
+    /// Adds the W3C trace headers, unless the caller has set its own.
+    func continuing(_ trace: TraceContext?) -> Self {
+        guard let trace, !headers.contains(name: "traceparent") else { return self }
+        var request = self
+        request.headers.add(name: "traceparent", value: trace.traceparent)
+        if let state = trace.tracestate { request.headers.replaceOrAdd(name: "tracestate", value: state) }
+        return request
+    }
+}
