@@ -8,8 +8,8 @@ import WorkflowCore
 package protocol HostStore: AnyObject, Sendable {
     var identity: StoreIdentity { get }
     var backlogBytes: Int { get }
-    /// Whether the node's free disk space is below its reserve.
-    var isLowOnDisk: Bool { get }
+    /// Whether the free disk space of a node that stores the partition is below its reserve.
+    func isLowOnDisk(_ partition: PartitionID) -> Bool
     /// Whether an epoch begins with a record also when the log is empty: the replicas of a cluster commit to
     /// it, and `.serve` follows from that. A node alone leaves partitions that nobody uses without files.
     var startsEmptyLogs: Bool { get }
@@ -95,7 +95,7 @@ extension HostStore {
     }
 
     package var formatVersion: FormatVersion { .current }
-    package var isLowOnDisk: Bool { false }
+    package func isLowOnDisk(_ partition: PartitionID) -> Bool { false }
 
     /// For stores in memory.
     package func survey(

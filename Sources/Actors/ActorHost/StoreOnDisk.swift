@@ -9,7 +9,7 @@ package protocol StoreOnDisk: HostStore {
 
 extension StoreOnDisk {
     package var identity: StoreIdentity { base.identity }
-    package var isLowOnDisk: Bool { base.isLowOnDisk }
+    package func isLowOnDisk(_ partition: PartitionID) -> Bool { base.isLowOnDisk }
 
     package func appliedPosition(of partition: PartitionID) -> LogPosition {
         base.appliedPosition(of: partition)

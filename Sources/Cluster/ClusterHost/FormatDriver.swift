@@ -70,11 +70,13 @@ public actor FormatDriver {
         }
         lastVersion = map.formatVersion
         upgrade.marked(store.markedVersion ?? .v1)
+        upgrade.setLowOnDisk(store.isLowOnDisk)
         let isLeader = control.assumeIsolated { $0.isLeader }
         let effects = upgrade.tick(map, isLeader: isLeader) { [transport] node in
             transport.assumeIsolated { $0.peer(node, on: .control) }.map { Self.link($0) }
         }
         for effect in effects { perform(effect) }
+        control.maps.setLowOnDisk(upgrade.partitionsLowOnDisk(in: map))
     }
 
     private func perform(_ effect: FormatUpgrade.Effect) {

@@ -26,6 +26,10 @@ public final class MapBoard: Sendable {
     /// The durations of the failovers that ended on this node, by cause.
     let failovers = Mutex<[String: LatencyHistogram]>([:])
 
+    private let lowOnDisk = Mutex<Set<PartitionID>>([])
+    /// Spares requests the lock while no member is low on disk.
+    private let isAnyLowOnDisk = Atomic<Bool>(false)
+
     private let format = Atomic<UInt8>(FormatVersion.v1.rawValue)
 
     /// The cluster's format version, or the oldest version before this node has a map. It never decreases.
@@ -38,6 +42,16 @@ public final class MapBoard: Sendable {
         state.withLock { state in
             partition.rawValue < state.owners.count ? state.owners[Int(partition.rawValue)] : nil
         }
+    }
+
+    /// Whether a replica of the partition is on a member that is low on disk.
+    func isLowOnDisk(_ partition: PartitionID) -> Bool {
+        isAnyLowOnDisk.load(ordering: .relaxed) && lowOnDisk.withLock { $0.contains(partition) }
+    }
+
+    func setLowOnDisk(_ partitions: Set<PartitionID>) {
+        lowOnDisk.withLock { $0 = partitions }
+        isAnyLowOnDisk.store(!partitions.isEmpty, ordering: .relaxed)
     }
 
     func publish(_ map: ClusterMap) {

@@ -37,6 +37,10 @@ public final class ReplicationDriver: StoreOnDisk {
     /// Records that wait for another replica are not applied, so the store's figure has them.
     package var backlogBytes: Int { base.backlogBytes + inbox.recordBytes }
 
+    package func isLowOnDisk(_ partition: PartitionID) -> Bool {
+        base.isLowOnDisk || maps.isLowOnDisk(partition)
+    }
+
     package var startsEmptyLogs: Bool { true }
 
     package func start(

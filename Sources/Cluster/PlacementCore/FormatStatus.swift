@@ -3,7 +3,7 @@ import ByteCoding
 
 /// A node's release and format versions, as it reports them to every other member.
 ///
-///     version u8 | release string | supported u8 | automatic u8 | marked u8 | requested u8
+///     version u8 | release string | supported u8 | automatic u8 | marked u8 | requested u8 | [low disk u8]
 ///
 /// A later release may append fields, which this decoder skips.
 public struct FormatStatus: Hashable, Sendable {
@@ -18,6 +18,8 @@ public struct FormatStatus: Hashable, Sendable {
     public var marked: FormatVersion
     /// The version that every node should mark its directory with; `.v1` if this node requests nothing.
     public var requested: FormatVersion
+    /// Whether the node's free disk space is below its reserve. It is encoded only if it is true.
+    public var isLowOnDisk = false
 
     public init(
         release: String, supported: FormatVersion, automatic: FormatVersion, marked: FormatVersion = .v1,
@@ -36,6 +38,7 @@ public struct FormatStatus: Hashable, Sendable {
         writer.byte(Self.version)
         writer.string(release)
         for version in [supported, automatic, marked, requested] { version.encode(into: &writer) }
+        if isLowOnDisk { writer.byte(1) }
         return writer.bytes
     }
 
@@ -43,9 +46,11 @@ public struct FormatStatus: Hashable, Sendable {
     public static func decode(_ bytes: [UInt8]) throws(WireError) -> FormatStatus {
         var reader = ByteReader(bytes)
         try reader.version(of: "format status", newest: version)
-        return FormatStatus(
+        var status = FormatStatus(
             release: try reader.string(), supported: try FormatVersion(from: &reader),
             automatic: try FormatVersion(from: &reader), marked: try FormatVersion(from: &reader),
             requested: try FormatVersion(from: &reader))
+        status.isLowOnDisk = reader.peek() == 1
+        return status
     }
 }

@@ -80,6 +80,21 @@ public struct FormatUpgrade: Sendable {
     /// The data directory now has this mark.
     public mutating func marked(_ version: FormatVersion) { own.marked = max(own.marked, version) }
 
+    /// Sets the disk condition that this node reports with its status.
+    public mutating func setLowOnDisk(_ isLow: Bool) { own.isLowOnDisk = isLow }
+
+    /// The partitions with a replica on a connected member that reports a low disk.
+    public func partitionsLowOnDisk(in map: ClusterMap) -> Set<PartitionID> {
+        let low = map.nodes.filter {
+            if case .known(let status) = program(of: $0) { status.isLowOnDisk } else { false }
+        }
+        guard !low.isEmpty else { return [] }
+        let indices = map.partitions.indices.filter { index in
+            low.contains { map.partitions[index].holds($0.id) }
+        }
+        return Set(indices.map { PartitionID($0) })
+    }
+
     /// Stores the status that a member sent.
     public mutating func received(_ status: FormatStatus, from node: NodeID, over link: Link) {
         if peers[node]?.link != link { peers[node] = Peer(link: link) }

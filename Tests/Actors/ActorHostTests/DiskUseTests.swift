@@ -12,6 +12,12 @@ struct DiskUseTests {
     private static let add = ActorRequest.Operation.action("add", input: Payload(Array("1".utf8)))
     private static let count = ActorRequest.Operation.action("count", input: .null)
 
+    @Test func theBytesOfARetentionItemNeverChange() throws {
+        #expect(RetentionItem.encode(300) == [1, 0xAC, 0x02])
+        #expect(try RetentionItem.decode([1, 0xAC, 0x02]) == 300)
+        #expect(throws: WireError.self) { try RetentionItem.decode([2, 0]) }
+    }
+
     @Test func aLowDiskRejectsNewDataAndServesReadsAndDeletes() async throws {
         let node = try HeldHost { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
         func perform(
@@ -26,7 +32,7 @@ struct DiskUseTests {
         }
         let rejection = "node.low_on_disk"
         #expect(try await perform(Self.add, as: .key("first")) == "1")
-        node.store.isLowOnDisk = true
+        node.store.setLowOnDisk(true)
         #expect(try await perform(Self.add, as: .key("second")) == rejection)
         #expect(try await perform(.send(queue: "numbers", body: Payload(Array("1".utf8)))) == rejection)
         #expect(try await perform(sql(#"{"sql":"CREATE TABLE t(x)","write":true}"#)) == rejection)
@@ -39,7 +45,7 @@ struct DiskUseTests {
         #expect(try await perform(sql(#"{"sql":"SELECT 42"}"#)).contains("[42]"))
         #expect(try await perform(.steer(Steering(.cancel(undoing: false)))).contains(#""changed":true"#))
         #expect(try await perform(.destroy) == "destroyed")
-        node.store.isLowOnDisk = false
+        node.store.setLowOnDisk(false)
         #expect(try await perform(Self.add, as: .key("second")) == "1")
     }
 

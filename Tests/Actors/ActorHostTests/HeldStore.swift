@@ -22,6 +22,7 @@ final class HeldStore: HostStore {
 
     init(_ base: MemoryStore = MemoryStore()) { self.base = base }
 
+    func setLowOnDisk(_ isLow: Bool) { held.withLock { $0.isLowOnDisk = isLow } }
     func holdDurable() { held.withLock { $0.holdsDurable = true } }
     func holdApplied() { held.withLock { $0.holdsApplied = true } }
 
@@ -57,10 +58,7 @@ final class HeldStore: HostStore {
         get { held.withLock { $0.formatVersion } }
         set { held.withLock { $0.formatVersion = newValue } }
     }
-    var isLowOnDisk: Bool {
-        get { held.withLock { $0.isLowOnDisk } }
-        set { held.withLock { $0.isLowOnDisk = newValue } }
-    }
+    func isLowOnDisk(_ partition: PartitionID) -> Bool { held.withLock { $0.isLowOnDisk } }
     var backlogBytes: Int { base.backlogBytes }
     var startsEmptyLogs: Bool { base.startsEmptyLogs }
 

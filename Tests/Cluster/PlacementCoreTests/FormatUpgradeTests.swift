@@ -116,6 +116,10 @@ struct FormatUpgradeTests {
         let status = FormatStatus(release: "1", supported: .v3, automatic: .v2, marked: .v1, requested: .v3)
         #expect(status.encoded() == [1, 1, 49, 3, 2, 1, 3])
         #expect(try FormatStatus.decode([1, 1, 49, 3, 2, 1, 3, 99]) == status, "later fields are skipped")
+        var low = status
+        low.isLowOnDisk = true
+        #expect(low.encoded() == [1, 1, 49, 3, 2, 1, 3, 1])
+        #expect(try FormatStatus.decode(low.encoded()) == low)
 
         let member = ReplicaID(node: NodeID(rawValue: 7), store: StoreID(high: 0, low: 0))
         let entry = ClusterEntry(

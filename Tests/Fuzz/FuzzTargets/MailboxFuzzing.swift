@@ -50,6 +50,13 @@ extension FuzzTarget {
         return part.encoded() == bytes ? nil : "a staged part changed when it was encoded again"
     }
 
+    /// An accepted retention item decodes to the same time after it is encoded again.
+    public static let retentionItem = FuzzTarget("RetentionItem", corpus: [RetentionItem.encode(1 << 50)]) {
+        bytes in
+        guard let time = try? RetentionItem.decode(bytes) else { return nil }
+        return (try? RetentionItem.decode(RetentionItem.encode(time))) == time ? nil : "\(time) changed"
+    }
+
     /// What is accepted as an event that is kept can be followed by another one.
     public static let retainedEvents = FuzzTarget("RetainedEvents", corpus: [retained.id, retained.value]) {
         bytes in

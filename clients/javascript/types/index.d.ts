@@ -345,6 +345,10 @@ export interface Description<State = any> {
   createdAt: string
   /** Whether it is in memory. */
   awake: boolean
+  /** Present if the actor is exempt from its kind's retention policy. */
+  kept?: true
+  /** When retention deletes the hibernated actor, unless it is used before then. */
+  expiresAt?: string
   state: State
   input?: unknown
   run?: Run

@@ -2,7 +2,7 @@ import Apus
 import ClientProtocol
 import Logging
 
-/// Rejects requests that add data while the node is low on disk.
+/// Rejects requests that add data while a node that stores their partition is low on disk.
 ///
 /// Work that the node has already accepted continues: runs, schedules, and messages and calls between actors.
 /// The reserve is for that work, and for deletions.
@@ -11,13 +11,15 @@ struct DiskAdmission {
 
     /// Checks a request to an existing actor.
     func check(_ request: ShardRequest, to kind: any ActorKindDefinition) throws(ActorError) {
-        guard shard.store.isLowOnDisk, request.request.operation.addsData(to: kind) else { return }
+        guard shard.store.isLowOnDisk(request.partition), request.request.operation.addsData(to: kind) else {
+            return
+        }
         try reject(request)
     }
 
     /// Checks a request that would create an actor.
     func checkCreation(by request: ShardRequest) throws(ActorError) {
-        if shard.store.isLowOnDisk { try reject(request) }
+        if shard.store.isLowOnDisk(request.partition) { try reject(request) }
     }
 
     private func reject(_ request: ShardRequest) throws(ActorError) {
@@ -47,7 +49,7 @@ extension ActorError {
     static let lowOnDisk = ActorError(
         .nodeLowOnDisk,
         """
-        the node's free disk space is below its reserve, so it rejects new data; delete actors with \
-        `apus actors delete`, or add disk space
+        new data is rejected because a node that stores this actor is low on disk space; delete actors \
+        with `apus actors delete`, or add disk space
         """)
 }

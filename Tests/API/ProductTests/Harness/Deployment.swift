@@ -43,6 +43,8 @@ final class Deployment {
     var formatVersion = FormatVersion.current
     /// Whether small database changes already span several records.
     var splitsDatabaseChanges = false
+    /// Applies to nodes that start later.
+    var diskReserveBytes: Int?
     private let folder: String
     private let idleTimeout: Duration
     private let failures = FailureLog()
@@ -121,6 +123,7 @@ final class Deployment {
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock
+        configuration.diskReserveBytes = diskReserveBytes
         if registry == nil { configuration.mcpKinds = ["subject"] }
         configuration.formatVersion = formatVersion
         try configuration.gateway.access.require(operatorToken: Self.operatorToken)

@@ -1,0 +1,42 @@
+import HTTPCalls
+import NIOHTTP1
+import Testing
+
+struct LowDiskTests {
+    /// With three replicas, the node that is low on disk stores every partition and owns only some.
+    @Test func aReplicaThatIsLowOnDiskMakesEveryOwnerRejectNewData() async throws {
+        let deployment = try Deployment(nodes: 3, idleTimeout: .seconds(1))
+        do { try await exercise(deployment) } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
+    private func exercise(_ deployment: Deployment) async throws {
+        /// Repeats a request until it has the status, because the members exchange their status periodically.
+        func expect(_ status: Int, _ method: HTTPMethod, _ path: String) async throws {
+            let caller = HTTPCaller(
+                host: "127.0.0.1", port: deployment.ports[0], token: Deployment.operatorToken)
+            let deadline = ContinuousClock.now + Deployment.timeout
+            while case let found = try await caller.send(method, "/actors/subject/\(path)").status,
+                found != status
+            {
+                try verify(.now < deadline, "\(method) \(path) returns \(status)", "\(found)")
+                try await Task.sleep(for: .milliseconds(50))
+            }
+        }
+        let keys = (0..<12).map { "k\($0)" }
+        try await deployment.bootstrap()
+        for key in keys { try await expect(200, .PUT, key) }
+        await deployment.crash([2])
+        deployment.diskReserveBytes = 1 << 60
+        try await deployment.start([2])
+        try await deployment.awaitReplicas()
+        for key in keys {
+            try await expect(507, .POST, "\(key)/actions/perform")
+            try await expect(200, .GET, key)
+        }
+        try await expect(200, .DELETE, keys[0])
+        try await expect(507, .PUT, keys[0])
+        await deployment.crash([2])
+        try await expect(200, .PUT, keys[0])
+    }
+}
