@@ -202,6 +202,7 @@ let package = Package(
         core("MailboxCore", in: "Actors", [deque]),
         inC("CApusGuests", in: "Actors"),
         core("ScheduleCore", in: "Actors", ["TimeZones"]),
+        core("LimitCore", in: "Actors", ["ClientProtocol", deque]),
         core("StreamCore", in: "Actors", ["ClientProtocol"]),
         core("ConnectionCore", in: "Actors", ["AccessCore", "ClientProtocol", deque]),
         host(
@@ -209,7 +210,7 @@ let package = Package(
             [
                 "Apus", "DeclaredTypes", "WorkflowCore", "MailboxCore", "ScheduleCore", "StreamCore",
                 "AccessCore", "ClientProtocol", "PartitionStore", "ActorDatabase", "CApusAllocator",
-                "CApusGuests", "ReplyChannels", "ConnectionCore", "ApusTracing",
+                "CApusGuests", "ReplyChannels", "LimitCore", "ConnectionCore", "ApusTracing",
                 "TimeZones", deque, heap, logging,
             ]),
 
@@ -427,11 +428,12 @@ let package = Package(
         tests(of: "WorkflowCore", in: "Actors"),
         tests(of: "MailboxCore", in: "Actors"),
         tests(of: "ScheduleCore", in: "Actors", ["TimeZones"]),
+        tests(of: "LimitCore", in: "Actors", ["ClientProtocol"]),
         tests(of: "StreamCore", in: "Actors", ["ClientProtocol"]),
         tests(
             of: "ActorHost", in: "Actors",
             [
-                "RecordedTraces", "ReplyChannels", "StreamCore",
+                "RecordedTraces", "ReplyChannels", "StreamCore", "LimitCore",
                 "Apus", "WorkflowTrials", "RogueActors", "PartitionStore", "ClientProtocol", "MailboxCore",
                 "WorkflowCore", "DeclaredTypes", "TestAids", "ScheduleCore", "TimeZones", logging,
             ]),
@@ -569,7 +571,7 @@ let package = Package(
                 "PartitionStore", "ActorHost", "ClientGateway", "OperatorCommands", "ReplicationCore",
                 "PlacementCore", "ConsensusCore", "ControlCore", "ConsensusStore", "MembershipCore",
                 "MeshProtocol", "MeshTransport", "ClusterMembership", "ClusterHost", "TimeZones",
-                "StreamCore",
+                "StreamCore", "LimitCore",
                 "ApusEventStream", "ApusModelWire", "ApusModels",
             ], path: "Tests/Fuzz/FuzzTargets", swiftSettings: house),
         tests("FuzzTests", in: "Fuzz", ["FuzzTargets"]),

@@ -19,6 +19,10 @@ package protocol RunDriver: AnyObject, Sendable {
     func stall(_ reason: String, in scope: WorkflowCore.Node)
 
     @concurrent func step(_ request: StepRequest) async throws -> OperationResult
+    /// Waits until a step could start at once, unless the operation `earlier` is recorded.
+    @concurrent func reserve(
+        _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: WorkflowCore.Node
+    ) async throws
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult
     @concurrent func sleep(_ name: String, in scope: WorkflowCore.Node, until: SleepGoal) async throws
     @concurrent func next(
@@ -138,13 +142,16 @@ package final class StepRequest: Sendable {
     package let rollsBackFailure: Bool
     /// Whether it undoes another step.
     package let isRollback: Bool
+    package let limit: StepLimit?
 
     init(
         name: String, scope: WorkflowCore.Node, retry: RetryPolicy, retryIf: (@Sendable (any Error) -> Bool)?,
         timeout: Duration?, ephemeral: Bool, effect: @escaping @Sendable () async throws -> RecordedValue,
         commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
-        rollback: (@Sendable (OperationResult?) async throws -> Void)? = nil, rollsBackFailure: Bool = false
+        rollback: (@Sendable (OperationResult?) async throws -> Void)? = nil, rollsBackFailure: Bool = false,
+        limit: StepLimit? = nil
     ) {
+        self.limit = limit
         self.name = name
         self.scope = scope
         self.retry = retry
@@ -160,8 +167,10 @@ package final class StepRequest: Sendable {
 
     /// What undoes the step of that name, for a scope that unwinds.
     package init(
-        undoing name: String, in scope: WorkflowCore.Node, _ body: @escaping @Sendable () async throws -> Void
+        undoing name: String, in scope: WorkflowCore.Node, limit: StepLimit? = nil,
+        _ body: @escaping @Sendable () async throws -> Void
     ) {
+        self.limit = limit
         self.name = name
         self.scope = scope
         retry = .default

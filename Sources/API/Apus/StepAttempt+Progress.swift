@@ -6,6 +6,7 @@ import Synchronization
 package protocol AttemptControl: AnyObject, Sendable {
     func heartbeat(attempt: Int)
     func delayHandover(upTo limit: Duration, attempt: Int)
+    func pauseLimit(for delay: Duration, attempt: Int)
     /// Appends JSON to a stream. Throws if the attempt has ended.
     @concurrent func emit(_ value: [UInt8], to stream: StreamSettings, attempt: Int) async throws
 }
@@ -39,6 +40,12 @@ extension StepAttempt {
         Self.longestDelay.max(UInt32(limit.components.seconds), ordering: .relaxed)
         control?.delayHandover(upTo: limit, attempt: number)
     }
+
+    /// Holds back all steps that share this step's ``StepLimit``, starting when this attempt ends.
+    ///
+    /// An error with a retry delay, such as ``RetryAfter``, does this automatically. Call this method if a
+    /// successful response reports that a quota is exhausted. It has no effect on a step without a limit.
+    public func pauseLimit(for delay: Duration) { control?.pauseLimit(for: delay, attempt: number) }
 
     private static let longestDelay = Atomic<UInt32>(0)
 

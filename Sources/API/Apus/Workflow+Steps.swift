@@ -141,7 +141,7 @@ extension Workflow {
         return { _ in try await rollback() }
     }
 
-    private func undoing<Value: Codable & Sendable>(
+    func undoing<Value: Codable & Sendable>(
         _ rollback: (@Sendable (Value) async throws -> Void)?, of name: String
     ) -> (@Sendable (OperationResult?) async throws -> Void)? {
         guard let rollback else { return nil }

@@ -56,6 +56,7 @@ public enum ApusNode {
             dataDirectory: command.data, host: command.listen.host, port: command.listen.port,
             cluster: command.membership.configuration)
         try command.threads.apply(to: &configuration)
+        try command.capacity.apply(to: &configuration.settings)
         configuration.formatVersion = try command.upgrades.formatVersion
         configuration.diskReserveBytes = try command.disk.reserveBytes
         configuration.gateway.origins = try command.origins

@@ -60,6 +60,8 @@ struct ServeCommand: ParsableCommand {
 
     @OptionGroup(title: "Threads") var threads: ThreadOptions
 
+    @OptionGroup(title: "Capacity") var capacity: CapacityOptions
+
     @Option(
         name: .customLong("idle-seconds"),
         help: ArgumentHelp("The idle time before an actor hibernates, for all kinds.", valueName: "seconds"))

@@ -6,7 +6,8 @@ import WorkflowCore
 extension ActorHost {
     public func figures() async -> [NodeFigure] {
         let now = shards[0].time.clock.reading().wall
-        return await counts() + delays() + census.figures(of: servedPartitions(), in: store, at: now)
+        return await counts() + delays() + flowControlFigures()
+            + census.figures(of: servedPartitions(), in: store, at: now)
     }
 
     private func delays() async -> [NodeFigure] {

@@ -11,6 +11,7 @@ extension ActorHost {
 
     public func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         let limit = min(max(1, limit), 1_000)
+        if kind == ActorAddress.limitKind { return try await listLimits(after: after, limit: limit) }
         var after = after
         while true {
             let (page, hasMore) = try await addresses(kind: kind, after: after, limit: limit)

@@ -22,6 +22,7 @@ public final class ActorHost: ActorService {
     let census = Census()
     let scheduleReviews: [ScheduleReview]
     private let zonePolling: Task<Void, any Error>?
+    private let memoryWatch: Task<Void, any Error>?
     private let startedAt: Timestamp
     private let patience: Duration
     private let requestedStopDelay = Mutex(Duration.zero)
@@ -55,6 +56,7 @@ public final class ActorHost: ActorService {
         ring = store.identity.ring
         scheduleReviews = shards.map(ScheduleReview.init)
         zonePolling = clock.isReal ? ScheduleReview.poll(scheduleReviews) : nil
+        memoryWatch = MemoryWatch.start(shards, settings, logger)
         for (shard, review) in zip(shards, scheduleReviews) {
             shard.courier.carry = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
@@ -87,7 +89,10 @@ public final class ActorHost: ActorService {
             }, onFailure: onFailure)
     }
 
-    deinit { zonePolling?.cancel() }
+    deinit {
+        zonePolling?.cancel()
+        memoryWatch?.cancel()
+    }
 
     /// Hands each shard those that are about its partitions.
     private static func share<Item: Sendable>(

@@ -14,6 +14,15 @@ public struct HostSettings: Sendable {
     /// Requests and subscriptions that may wait at one partition until turns may run there; one more is
     /// refused as `node.overloaded`.
     public var arrivalsMax: Int
+    /// The step attempts that run at once, divided evenly among the shards. Further steps wait on disk.
+    public var runningStepsMax = 10_000
+    /// The steps that may wait for a limit or for the node, divided evenly among the shards. Beyond that, new
+    /// actors are rejected with `node.overloaded`.
+    public var waitingStepsMax = 1_000_000
+    /// The memory of the process, at 90% of which new actors are rejected; nil for no limit. See `fit`.
+    public var memoryBytesMax: Int?
+    /// Tests replace the source of the memory usage.
+    package var memory = ProcessMemory()
     /// In place of each kind's own time until hibernation.
     public var idleOverride: Duration?
 

@@ -83,7 +83,7 @@ extension HTTPConnectionHandler {
             administer(
                 exchange, "cluster \(operation.name)", isChange: operation.isChange, needs: operation.scope
             ) { (body) throws(ActorError) in try await cluster.perform(operation, body) }
-        case .success(.access), .success(.backup), .success(.audit): operate(exchange)
+        case .success(.access), .success(.backup), .success(.limits), .success(.audit): operate(exchange)
         case .success(.list(let kind, let after, let limit, let filter)):
             fetch(needing: gateway.access.scope(forListing: kind), of: kind) {
                 [gateway] (_) throws(ActorError) in
@@ -206,6 +206,13 @@ extension HTTPConnectionHandler {
             let backups = gateway.backups
             administer(exchange, "backup", isChange: operation == .hold, needs: .cluster) {
                 (_) throws(ActorError) in try await backups.perform(operation)
+            }
+        case .success(.limits(let route)):
+            let service = gateway.service
+            administer(
+                exchange, route.name, isChange: route.isChange, needs: route.isChange ? .operate : .read
+            ) {
+                (body) throws(ActorError) in try await route.perform(body, on: service)
             }
         case .success(.audit(let limit)):
             let trail = gateway.configuration.audit

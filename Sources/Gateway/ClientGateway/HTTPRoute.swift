@@ -34,6 +34,7 @@ package enum HTTPRoute: Hashable {
     case cluster(ClusterOperation)
     case access(AccessOperation)
     case backup(BackupOperation)
+    case limits(LimitRoute)
     /// What operators have done lately.
     case audit(limit: Int)
     /// A page of the inspector, by its path.
@@ -94,6 +95,8 @@ package enum HTTPRoute: Hashable {
             let target = ActorRouteParser(method: method, query: parts.count > 1 ? parts[1] : "")
             self = try target.secondForm(kind: segments[2], key: segments[3], segments[4...])
         case ("access", 1...2): self = .access(try Self.access(segments.dropFirst(), method))
+        case ("limits", _):
+            self = .limits(try LimitRoute(method: method, path: path, query: parts.count > 1 ? parts[1] : ""))
         case ("backup", 2...3): self = .backup(try Self.backup(segments.dropFirst(), method))
         case ("audit", 1):
             let limit =

@@ -194,6 +194,7 @@ struct RunCoreTests {
             let time = tenths % 10 == 0 ? "\(tenths / 10)" : "\(tenths / 10).\(tenths % 10)"
             return "wait \(time) s" + with(entry)
         case .hold(let entry): return "hold" + with(entry)
+        case .queue(let entry): return "queue" + with(entry)
         case .fail(let failure, let timedOut):
             return "fail \(failure.type)" + (timedOut ? " out of time" : "")
         case .quarantine: return "quarantine"

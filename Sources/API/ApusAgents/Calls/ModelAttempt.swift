@@ -66,7 +66,9 @@ final class ModelAttempt: Sendable {
                 result = .success(value: try accept(response))
             } catch {
                 try Task.checkCancellation()
-                result = .failure(reason: AttemptFailureReason(error))
+                let reason = AttemptFailureReason(error)
+                if let delay = reason.retryAfter { step.pauseLimit(for: delay) }
+                result = .failure(reason: reason)
             }
         } else if wasAdmitted {
             // The step's previous attempt took the request and timed out.
@@ -127,6 +129,14 @@ private final class CancellationFlag: Sendable {
 }
 
 extension Workflow {
+    private static var modelStep: String { "model" }
+
+    /// Waits for the limit before the turn that counts an attempt, because hibernation after that turn would
+    /// lose the request.
+    func reserveModelCall(_ options: ModelOptions, before turn: String) async throws {
+        try await reserve(options.limit, forStep: Self.modelStep, after: turn)
+    }
+
     /// Sends an admitted attempt in a step, and commits its usage together with `commit`.
     mutating func send<Value>(
         _ attempt: ModelAttempt, id: Int, to model: any ChatModel, _ options: ModelOptions,
@@ -135,7 +145,9 @@ extension Workflow {
     ) async throws -> AttemptOutcome<Value>.Result {
         // The step itself is retried only to report a timeout. Each new request is a new step.
         let retry = RetryPolicy(retries: 3, initial: .zero, retryOnTimeout: true)
-        let outcome: AttemptOutcome<Value> = try await step("model", retry: retry, timeout: options.silence) {
+        let outcome: AttemptOutcome<Value> = try await step(
+            Self.modelStep, limit: options.limit, retry: retry, timeout: options.silence
+        ) {
             (step: StepAttempt) in
             try await attempt.send(to: model, options, step: step, observer: observer, accept: accept)
         } commit: { turn, outcome in

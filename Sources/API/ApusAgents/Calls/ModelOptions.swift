@@ -12,12 +12,15 @@ public struct ModelOptions: Sendable {
     /// The maximum length of a response, or `nil` for the model's default.
     public var outputTokensMax: Int?
     public var temperature: Double?
+    /// The limit that each request waits for. A provider's `Retry-After` holds back all calls with its key.
+    public var limit: StepLimit?
 
     public init(
         retry: RetryPolicy = RetryPolicy(retries: 5, initial: .milliseconds(250), jitter: 0.25),
         silence: Duration = .minutes(2), handoverDelay: Duration = .seconds(20), outputTokensMax: Int? = nil,
-        temperature: Double? = nil
+        temperature: Double? = nil, limit: StepLimit? = nil
     ) {
+        self.limit = limit
         self.retry = retry
         self.silence = silence
         self.handoverDelay = handoverDelay

@@ -37,6 +37,7 @@ extension Workflow {
     ) async throws -> Value {
         let result: CallResult<Value> = try await loop(name, state: RetryState()) { loop, retries in
             let (attempt, isRetry) = (ModelAttempt(), retries.attempts > 0)
+            try await loop.reserveModelCall(options, before: "count")
             let admission: UsageLedger.Admission = try await loop.turn("count") { turn in
                 let scope = try UsageLedger(db: turn.db).enclosingScope(scope)
                 return try attempt.admit(request, in: scope, isRetry: isRetry, db: turn.db)

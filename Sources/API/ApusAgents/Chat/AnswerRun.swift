@@ -87,6 +87,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         _ toolbox: Toolbox<Definition>, _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
     ) async throws -> LoopStep<[PendingCall]> {
         let attempt = ModelAttempt()
+        try await workflow.reserveModelCall(planner.options.model, before: "plan")
         let plan: StepPlanner.Plan = try await workflow.turn("plan") { [self, progress] turn in
             latestAttempt.withLock { $0 = attempt }
             return try planner.plan(exchange, progress, toolbox, attempt, in: &turn)

@@ -97,6 +97,7 @@ struct RecordAdmission {
         case .put(.message, _, let value): return format(value, v1: 2, v2: 2)
         case .put(.schedule, _, let value): return (value.first == 1 ? .v2 : .v3, .storage)
         case .put(let space, _, _) where space.rawValue > ItemSpace.schedule.rawValue: return (.v3, .storage)
+        case .put(.claim, _, _), .put(.limit, _, _): return (.v3, .storage)
         case .changeDatabase, .put(.page, _, _), .put(.stateEdit, _, _): return (.v2, .storage)
         case .put(.outbox, _, let value) where value.first == 1:
             guard case .call(let action, _)? = try? ActorMessage.decode(value).content else { return nil }

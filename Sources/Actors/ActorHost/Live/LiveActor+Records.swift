@@ -63,10 +63,12 @@ extension LiveActor {
         let changes =
             commit.isEmpty && operations.isEmpty
             ? 0 : parts.database.connection.changes(in: commit.operations + operations)
+        let changesRun = runState.core.isChanged || wake == nil
         let body = try commit.seal(
             of: id, operations, entry, &runState.core, wake: wake, version: shard.store.formatVersion,
             &shard.round.scratch)
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
+        if changesRun { log.claims.removeIfStopped(self.id, run.record) }
         lastPosition = shard.append(body, to: log)
         if changes > 0 { parts.database.connection.recorded(changes, at: lastPosition) }
     }

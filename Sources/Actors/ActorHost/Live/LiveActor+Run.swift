@@ -9,6 +9,7 @@ extension LiveActor: RunHost {
     var run: ActorRun { ActorRun(runState, in: self) }
     var executor: ShardExecutor { shard.executor }
     var queues: QueuePart { parts.queues }
+    var claims: StepClaims? { log.claims }
     var traces: TracePart { parts.traces }
     var isAwake: Bool { lifecycle.isActive }
     var isInTurn: Bool { turn != nil }

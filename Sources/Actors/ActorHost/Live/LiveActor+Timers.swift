@@ -14,7 +14,8 @@ extension LiveActor {
     /// A busy actor is checked again after this time, so zero would keep its shard from sleeping.
     private var idleMicros: UInt64 {
         let idle = shard.settings.idleOverride.map { min($0, kind.shortestRetention ?? $0) } ?? options.idle
-        let micros = UInt64(clamping: idle.wholeMicroseconds)
+        let micros = UInt64(
+            clamping: (run.permits.isQueued ? min(idle, StepPermits.idleMax) : idle).wholeMicroseconds)
         return micros < 1_000 && shard.time.clock.isReal ? 1_000 : micros
     }
 

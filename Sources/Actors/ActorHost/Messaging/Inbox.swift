@@ -93,6 +93,14 @@ final class Inbox {
     }
 
     private func perform(_ message: ActorMessage, _ place: MessagePlace) -> Reception {
+        if (message.isAnswer ? message.sender : message.target).isLimit {
+            if message.isAnswer {
+                log.claims.receive(message, at: place)
+            } else {
+                log.limiter.receive(message, at: place)
+            }
+            return .performed
+        }
         do {
             return message.isAnswer ? try takeAnswer(message, place) : try request(message, place)
         } catch let error as ActorError {

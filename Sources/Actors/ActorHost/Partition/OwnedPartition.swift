@@ -40,6 +40,8 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var inbox = Inbox(self)
     private(set) lazy var outbox = Outbox(self)
     private(set) lazy var calls = StoredCalls(self)
+    private(set) lazy var claims = StepClaims(self)
+    private(set) lazy var limiter = Limiter(self)
     private(set) lazy var subscriptions = Subscriptions(self)
     private(set) lazy var streamReaders = StreamReaders(self)
     private(set) lazy var connections = ConnectionHub(self)
@@ -198,6 +200,8 @@ final class OwnedPartition: @unchecked Sendable {
         connections.start()
         sweeper.start()
         calls.resume()
+        claims.resume()
+        limiter.resume()
         shard.partitions.onServing(id)
         dispatcher.resume()
     }
@@ -226,6 +230,8 @@ final class OwnedPartition: @unchecked Sendable {
         do {
             try outbox.load()
             try inbox.load()
+            try limiter.load()
+            try claims.load()
             outbox.didCommit()
         } catch {
             isMailDamaged = true
@@ -268,6 +274,7 @@ final class OwnedPartition: @unchecked Sendable {
         shard.partitions.startsLeft.subtract(starts, ordering: .relaxed)
         shard.round.withdraw(id)
         actors.loseAll()
+        claims.end()
         for request in open.all { request.reply(.failure(.moved)) }
         for (_, release) in exchange(&gate, with: []) { release.drop() }
         subscriptions.endAll(.moved)

@@ -28,6 +28,7 @@ struct RunEventHandler {
         case .attemptAbandoned(let step): actor.faults.giveUp(step)
         case .threadLost(let reason): actor.whenFree { actor.faults.strike(reason) }
         case .waitBegan:
+            actor.run.permits.removeUnreached()
             log.observers.noteChange(of: actor.address)
             actor.touch()
             actor.run.noteWait(at: actor.lastActivity)

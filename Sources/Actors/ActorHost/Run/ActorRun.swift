@@ -136,6 +136,7 @@ struct ActorRun {
     }
 
     var calls: RunCalls { RunCalls(run: run) }
+    var permits: StepPermits { run.permits }
 
     // MARK: Commands
 

@@ -8,10 +8,11 @@ import WorkflowCore
 /// The history stores which compensations are due. Their code is known only after an execution has reached
 /// their steps.
 struct Compensations {
+    fileprivate typealias Code = (step: String, limit: StepLimit?, body: @Sendable () async throws -> Void)
+
     struct State {
         /// The code of each compensation, by its node in the history.
-        fileprivate var code: [WorkflowCore.Node: (step: String, body: @Sendable () async throws -> Void)] =
-            [:]
+        fileprivate var code: [WorkflowCore.Node: Code] = [:]
         /// A race was decided before the replay of a losing branch reached a step whose compensation is due.
         fileprivate var isIncomplete = false
     }
@@ -51,12 +52,13 @@ struct Compensations {
                 at: step),
             failure.type == FailureRecord.unstorableResult
         else {
-            run.state.compensations.code[node] = (request.name, { try await body(result) })
+            run.state.compensations.code[node] = (request.name, request.limit, { try await body(result) })
             return
         }
         let attempt = run.steps.attempt(attempts + 1, at: step)
         run.state.compensations.code[node] = (
-            request.name, { try await body(.fresh(try await request.fetchUnstoredResult(as: attempt))) }
+            request.name, request.limit,
+            { try await body(.fresh(try await request.fetchUnstoredResult(as: attempt))) }
         )
     }
 
@@ -148,7 +150,7 @@ struct Compensations {
         else {
             throw RunClosed()
         }
-        guard let (step, body) = run.state.compensations.code[node] else {
+        guard let (step, limit, body) = run.state.compensations.code[node] else {
             guard run.state.compensations.isIncomplete else {
                 let path = run.state.core.history.path(of: node)
                 throw run.stall("the history has a rollback at \"\(path)\", but the code has none there")
@@ -157,7 +159,7 @@ struct Compensations {
             run.execution.replay()
             throw RunClosed()
         }
-        let request = StepRequest(undoing: step, in: scope, body)
+        let request = StepRequest(undoing: step, in: scope, limit: limit, body)
         run.steps.start(request, at: node, run.state.core.history.recorded(at: node), continuation)
     }
 }

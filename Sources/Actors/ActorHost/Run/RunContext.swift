@@ -51,6 +51,7 @@ struct RunContext: Sendable {
     var compensations: Compensations { Compensations(run: self) }
     var forks: ForkRunner { ForkRunner(run: self) }
     var stops: StopGate { StopGate(run: self) }
+    var permits: StepPermits { StepPermits(run: self) }
     var waits: RunWaits { RunWaits(run: self) }
     var traces: RunTraces { RunTraces(run: self) }
     var catchUp: CatchUp { CatchUp(run: self) }

@@ -277,6 +277,7 @@ struct RunExecution {
     /// Makes operations throw, in a fixed order because the code can observe it.
     func abort(_ waiting: RunCore.Waiting, cancelsEffects: Bool = true) {
         run.steps.abort(waiting.steps, cancelsEffects: cancelsEffects)
+        run.permits.abort(waiting)
         run.waits.abort(waiting.waits)
         run.forks.abort(waiting.forks)
     }

@@ -16,6 +16,8 @@ protocol RunHost: QueueHost, Guest, OpenCallOwner {
     var executor: ShardExecutor { get }
     var queues: QueuePart { get }
     var streams: StreamPart { get }
+    /// The claims of the partition; nil if nothing limits the steps.
+    var claims: StepClaims? { get }
     var traces: TracePart { get }
     var isAwake: Bool { get }
     var isInTurn: Bool { get }

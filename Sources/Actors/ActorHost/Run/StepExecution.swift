@@ -30,6 +30,11 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var hasHeartbeat = false
     /// How long the running attempt may delay a handover.
     var handoverDelay = Duration.zero
+    /// Whether an attempt counts against the node's capacity.
+    var occupiesNode = false
+    /// The slot that the attempt holds, and the pause that it has requested for the limit.
+    var claim: StepClaim?
+    var limitPause: Duration?
     /// The running attempt, if it has written to a stream.
     var streamWriter: StreamBook.Writer?
     /// The attempts up to this one may no longer write to streams.
@@ -101,6 +106,12 @@ extension StepExecution: AttemptControl {
                     self.runner.emitter.emit(value, to: stream, from: self, attempt: UInt64(attempt), call)
                 }
             }
+        }
+    }
+
+    func pauseLimit(for delay: Duration, attempt: Int) {
+        runner.run.host.executor.perform {
+            if self.isRunning, self.attempt == attempt { self.limitPause = delay }
         }
     }
 

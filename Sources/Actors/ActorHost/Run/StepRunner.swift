@@ -48,10 +48,11 @@ struct StepRunner {
             let ticket = run.state.core.reopenForCommit(node, in: request.scope, request.retry)
             return finish(open(request, at: node, ticket, continuation), value, .recorded(value))
         }
+        let isHeld = run.host.holdsSteps
         let (ticket, move) = run.state.core.open(
             node, in: request.scope, request.retry, isRollback: request.isRollback,
-            compensatesFailure: request.compensatesFailure, recorded: recorded, isHeld: run.host.holdsSteps,
-            at: run.now)
+            compensatesFailure: request.compensatesFailure, recorded: recorded, isHeld: isHeld,
+            needsPermit: run.permits.areNeeded(for: request, isHeld: isHeld), at: run.now)
         let step = open(request, at: node, ticket, continuation)
         if case .step(_, let attempts, _, _) = recorded, attempts > 0 {
             let early = run.compensations.addBeforeAttempt(of: step)
@@ -95,7 +96,8 @@ struct StepRunner {
     /// Continues a step whose retry delay is over.
     func proceed(_ ticket: RunCore.Ticket) {
         guard let step = run.state.steps.open[ticket],
-            let move = run.state.core.proceed(ticket, isHeld: run.host.holdsSteps, at: run.now)
+            let move = run.state.core.proceed(
+                ticket, isHeld: run.host.holdsSteps, needsPermit: true, at: run.now)
         else { return }
         perform(move, of: step)
     }
@@ -108,11 +110,17 @@ struct StepRunner {
         }
     }
 
-    private func perform(_ move: RunCore.StepMove, of step: StepExecution) {
+    func perform(_ move: RunCore.StepMove, of step: StepExecution) {
         let host = run.host
         switch move {
-        case .attempt: startAttempt(step)
+        case .attempt:
+            run.permits.occupy(step)
+            startAttempt(step)
+        case .queue(let entry):
+            if let entry { host.addToCommit([run.put(entry, at: step.node)]) }
+            run.permits.request(for: step)
         case .attemptAfter(let entry):
+            run.permits.occupy(step)
             launch(step) {
                 let start = run.put(entry, at: step.node)
                 host.record([start] + run.compensations.addBeforeAttempt(of: step), then: $0)
@@ -252,6 +260,7 @@ struct StepRunner {
         run.host.touch()
         switch result {
         case .success(let value):
+            run.permits.release(step)
             guard step.request.commit == nil, step.request.rollback == nil, !step.request.ephemeral else {
                 return finish(step, value.bytes, .fresh(value.value))
             }
@@ -334,6 +343,7 @@ struct StepRunner {
         after delay: Duration? = nil
     ) {
         run.host.report(.attemptFailed)
+        run.permits.release(step, pause: delay)
         emitter.end(step, .failed)
         let move = run.state.core.fail(
             step.ticket, failure, isTimeout: isTimeout, isFinal: isFinal, after: delay,
@@ -442,6 +452,7 @@ struct StepRunner {
     func abort(_ tickets: [RunCore.Ticket], cancelsEffects: Bool) {
         for ticket in tickets.sorted() {
             guard let step = run.state.steps.open.removeValue(forKey: ticket) else { continue }
+            run.permits.release(step)
             guard cancelsEffects else {
                 step.span?.end(error: "abandoned")
                 continue

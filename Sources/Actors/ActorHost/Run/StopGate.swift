@@ -17,6 +17,8 @@ struct StopGate {
 
     let run: RunContext
 
+    var isBlocking: Bool { !run.state.stops.blocked.isEmpty }
+
     func blocks(_ scope: Node) -> Bool {
         !run.state.stops.blocked.isEmpty
             && run.state.stops.blocked.contains { run.state.core.history.contains(scope, in: $0) }

@@ -47,6 +47,14 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
+    @concurrent func reserve(
+        _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: Node
+    ) async throws {
+        try await run.operation {
+            try self.run.permits.reserve(limit, forStep: name, after: earlier, in: scope, $0)
+        }
+    }
+
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
         try await run.work(request.name, in: request.scope) {
             try RunTurns(run: self.run).perform(request, $0)

@@ -50,8 +50,10 @@ extension Shard {
 
     private func route(_ request: ShardRequest, in log: OwnedPartition) throws {
         let address = request.request.target
+        if address.isLimit { return try log.limiter.perform(request) }
         switch request.request.operation {
-        case .describe: try describe(request, log) { try $0.description(in: self) }
+        case .describe:
+            try describe(request, log) { log.claims.addingLimits(of: $0, to: try $0.description(in: self)) }
         case .history: try describe(request, log) { try $0.history(in: self) }
         case .previousHistory: try describe(request, log) { try $0.history(in: self, isPrevious: true) }
         case .firings: try describe(request, log) { try $0.firings(in: self) }
@@ -104,6 +106,7 @@ extension Shard {
             if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
             guard creates else { throw ActorError.notFound(address) }
             try DiskAdmission(shard: self).checkCreation(by: request)
+            try live.capacity.admitActor(for: request)
             actor = try log.actors.create(
                 address, input: nil, for: request.request.operation, replacing: tombstone)
         }
@@ -124,6 +127,7 @@ extension Shard {
         case .none(let tombstone):
             if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
             try DiskAdmission(shard: self).checkCreation(by: request)
+            try live.capacity.admitActor(for: request)
             let made = try log.actors.create(
                 address, input: input?.bytes, by: request.request, for: request.request.operation,
                 replacing: tombstone)

@@ -27,7 +27,7 @@ final class Shard: @unchecked Sendable {
     let logger: Logger
     let time: ShardTime
     let partitions = PartitionTable()
-    let live = LiveActors()
+    let live: LiveActors
     let round = ShardRound()
     let courier = Courier()
     let stop = GracefulStop()
@@ -56,6 +56,7 @@ final class Shard: @unchecked Sendable {
         self.settings = settings
         self.logger = logger
         time = ShardTime(clock)
+        live = LiveActors(StepCapacity(settings))
         let seed = settings.steppedSeed.map { ~$0 &+ UInt64(index) }
         chance = SplitMix64(seed: seed ?? UInt64.random(in: .min ... .max))
     }
@@ -109,6 +110,7 @@ final class Shard: @unchecked Sendable {
     private func flush() {
         if !partitions.handingOver.isEmpty { partitions.continueHandovers() }
         if stop.holdsSteps { stop.advance(live) }
+        live.capacity.endRound(of: self)
         courier.ship(on: self)
         if !round.records.isEmpty {
             store.append(round.records)
@@ -151,6 +153,10 @@ final class Shard: @unchecked Sendable {
             } else if log.isServing {
                 if let actor = log.actors[key.actor] {
                     actor.timerFired()
+                } else if key.actor == Limiter.timerID {
+                    log.limiter.timerFired()
+                } else if key.actor == StepClaims.timerID {
+                    log.claims.timerFired()
                 } else {
                     log.actors.wake(key.actor)
                 }
@@ -165,7 +171,10 @@ final class Shard: @unchecked Sendable {
     func append(_ body: consuming TurnBody, to log: OwnedPartition) -> LogPosition {
         guard !log.isOver else { return log.position }
         if SplitRecord.isNeeded(for: body) { return appendInParts(body, to: log) }
-        if body.byteCount <= RecordAdmission.turnBytesMax { log.outbox.trim(in: &body) }
+        if body.byteCount <= RecordAdmission.turnBytesMax {
+            log.outbox.trim(in: &body)
+            log.claims.attachChanges(to: &body)
+        }
         let bytes = body.byteCount
         let record = log.seal(body, reading)
         round.records.append(record)

@@ -12,6 +12,9 @@ final class LiveActors {
     private var hibernationsAtTrim: UInt64 = 0
     /// Kinds whose runs continue after cancellation, so that hibernation would only cost memory.
     var stubbornKinds: Set<String> = []
+    let capacity: StepCapacity
+
+    init(_ capacity: StepCapacity) { self.capacity = capacity }
 
     var count: Int { slots.all.count }
     var values: [LiveActor] { slots.all.compactMap(\.actor) }
@@ -20,7 +23,7 @@ final class LiveActors {
     func remove(_ slot: ActorSlot) { slots.remove(slot) }
 
     /// Hibernates up to two idle actors for each one admitted above the limit, out of at most 64 candidates.
-    func evict(downTo limit: Int, besides newcomer: LiveActor) {
+    func evict(downTo limit: Int, besides newcomer: LiveActor?) {
         var evicted = 0
         for _ in 0..<min(64, count) where evicted < 2 && count > max(limit, 0) {
             if cursor >= count { cursor = 0 }

@@ -13,6 +13,8 @@ extension RunCore {
         case wait(HistoryEntry?)
         /// An attempt begins when it is known who owns the actor's partition (`release`).
         case hold(HistoryEntry?)
+        /// An attempt begins when its limit and its node allow that (`admit`).
+        case queue(HistoryEntry?)
         /// It has failed for good (`end`).
         case fail(FailureRecord, timedOut: Bool)
         /// The run is to stand still: the step ends each process in which it is tried.
@@ -32,10 +34,11 @@ extension RunCore {
     /// The code has got to a step that has not ended.
     /// - Parameters:
     ///   - recorded: what the history has of it.
-    ///   - isHeld: see `proceed`.
+    ///   - isHeld, needsPermit: see `proceed`.
     public mutating func open(
         _ node: Node, in scope: Node, _ retry: RetryPolicy, isRollback: Bool,
-        compensatesFailure: Bool = false, recorded: HistoryOperation?, isHeld: Bool, at time: Timestamp
+        compensatesFailure: Bool = false, recorded: HistoryOperation?, isHeld: Bool,
+        needsPermit: Bool = false, at time: Timestamp
     ) -> (ticket: Ticket, move: StepMove?) {
         let ticket = newTicket()
         let step = StepProgress(
@@ -43,10 +46,10 @@ extension RunCore {
             recorded: recorded)
         steps[ticket] = step
         // Nearly all steps: nothing of them is recorded.
-        if !isHeld, step.attempts == 0, !step.recordsStart, history.crashes(at: scope) == 0 {
+        if !isHeld, !needsPermit, step.attempts == 0, !step.recordsStart, history.crashes(at: scope) == 0 {
             return (ticket, .attempt)
         }
-        return (ticket, proceed(ticket, isHeld: isHeld, at: time))
+        return (ticket, proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time))
     }
 
     /// Reopens a step whose effect has succeeded and whose commit turn is pending. No attempt begins.
@@ -58,8 +61,13 @@ extension RunCore {
     }
 
     /// Goes on with a step that is open, or whose wait is over.
-    /// - Parameter isHeld: no attempt begins now, because the actor's partition may get another owner.
-    public mutating func proceed(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepMove? {
+    /// - Parameters:
+    ///   - isHeld: no attempt begins now, because the actor's partition may get another owner.
+    ///   - needsPermit: the next attempt may have to wait for a limit or for the node's capacity.
+    public mutating func proceed(
+        _ ticket: Ticket, isHeld: Bool, needsPermit: Bool = false, at time: Timestamp
+    ) -> StepMove? {
+        steps[ticket]?.needsPermit = needsPermit
         guard let step = steps[ticket] else { return nil }
         if step.retryAt > time.rawValue {
             _ = wait(for: .retry, at: step.scope, until: step.retryAt, as: ticket)
@@ -74,6 +82,12 @@ extension RunCore {
         return begin(ticket, isHeld: isHeld, at: time)
     }
 
+    /// Continues a step after `StepMove.queue`, because its attempt may begin.
+    public mutating func admit(_ ticket: Ticket, at time: Timestamp) -> StepMove? {
+        steps[ticket]?.needsPermit = false
+        return begin(ticket, isHeld: false, at: time)
+    }
+
     private mutating func begin(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepMove? {
         guard var step = steps[ticket] else { return nil }
         guard !isHeld else {
@@ -81,6 +95,10 @@ extension RunCore {
             step.phase = .held
             steps[ticket] = step
             return .hold(step.hasUnrecordedCrash ? noteRetry(step, as: ticket, at: time) : nil)
+        }
+        // Before the start is recorded, because a crash during the wait interrupts no attempt.
+        guard !step.needsPermit else {
+            return .queue(step.hasUnrecordedCrash ? noteRetry(step, as: ticket, at: time) : nil)
         }
         if step.recordsStart {
             // Such an effect must not run twice, or must be compensated even if the process ends under it.

@@ -24,6 +24,8 @@ public struct RunCore: ~Copyable, Sendable {
             case answer(target: String, needsRun: Bool = false)
             /// Room for a message to another actor.
             case room(target: String)
+            /// A slot of a limit for the step with this path; without a limit, the capacity of the node.
+            case permit(step: String, limit: String?)
         }
 
         public var goal: Goal

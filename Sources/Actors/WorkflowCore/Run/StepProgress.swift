@@ -36,6 +36,8 @@ public struct StepProgress: Hashable, Sendable {
     var phase = Phase.due
     /// The process has ended during the last attempt, and only memory knows.
     var hasUnrecordedCrash = false
+    /// The next attempt begins only after `admit`.
+    var needsPermit = false
 
     /// - Parameter recorded: what the history has of it.
     init(

@@ -50,10 +50,16 @@ public enum ItemSpace: UInt8, CaseIterable, Sendable {
     case retention = 18
     /// The trace in which the actor was created (`TraceContext`); one item with an empty identifier.
     case trace = 23
+    /// Steps that wait for a limit or for their node, or hold a slot (`ClaimRecord`); identifier: a number.
+    case claim = 19
+    /// The limits whose keys hash to the partition (`LimitHeader`, `LimitEntry`); identifier: the key, then
+    /// the position of the entry's request.
+    case limit = 20
 
     /// Whether its items belong to the partition itself (`TurnOperation.ofPartition`), not to an actor.
     public var isOfPartition: Bool {
-        self == .outbox || self == .inbox || self == .call || self == .connectedActor
+        self == .outbox || self == .inbox || self == .call || self == .claim || self == .limit
+            || self == .connectedActor
     }
 }
 

@@ -47,6 +47,9 @@ final class GatewayContext: Sendable {
             let mayLook =
                 caller.may(.read, at: request.target)
                 && !access.kindDecides(about: caller, for: .read, at: request.target)
+            if case .describe = request.operation, mayLook, caller.may(.read, at: nil) {
+                return service.submit(request, reply: LimitHolders.adding(from: service, to: reply))
+            }
             return service.submit(request, reply: mayLook ? reply : Self.hiding(reply))
         }
         var entry = AuditTrail.Entry(

@@ -111,6 +111,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     var streams: StreamPart { base.parts.streams }
     var traces: TracePart { base.parts.traces }
     var isAwake: Bool { true }
+    var claims: StepClaims? { nil }
     var isInTurn: Bool { false }
     var pausedSince: Timestamp? { nil }
     var scheduleTimer: Timestamp? { nil }

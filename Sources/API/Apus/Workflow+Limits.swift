@@ -1,0 +1,134 @@
+/// Steps whose attempts wait for a ``StepLimit``. A step's compensation waits for the same limit.
+extension Workflow {
+    /// Performs a side effect within a limit.
+    @discardableResult
+    public mutating func step<Value: Codable & Sendable>(
+        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        ephemeral: Bool = false,
+        _ effect: @escaping @Sendable () async throws -> Value,
+        rollback: (@Sendable (Value) async throws -> Void)? = nil
+    ) async throws -> Value {
+        let result = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
+                ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
+                rollback: undoing(rollback, of: name), limit: limit))
+        return try record(of: name).value(of: result, as: Value.self)
+    }
+
+    /// Performs a side effect within a limit.
+    ///
+    /// The effect receives the current ``StepAttempt``.
+    @discardableResult
+    public mutating func step<Value: Codable & Sendable>(
+        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        ephemeral: Bool = false,
+        _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
+        rollback: (@Sendable (Value) async throws -> Void)? = nil
+    ) async throws -> Value {
+        try await step(
+            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            { try await effect(.running) }, rollback: rollback)
+    }
+
+    /// Performs a side effect that has no result within a limit.
+    public mutating func step(
+        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        ephemeral: Bool = false, rollbackOnFailure: Bool = false,
+        _ effect: @escaping @Sendable () async throws -> Void,
+        rollback: (@Sendable () async throws -> Void)? = nil
+    ) async throws {
+        _ = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
+                ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
+                rollback: Self.undoing(rollback), rollsBackFailure: rollbackOnFailure, limit: limit))
+    }
+
+    /// Performs a side effect that has no result within a limit.
+    ///
+    /// The effect receives the current ``StepAttempt``.
+    public mutating func step(
+        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        ephemeral: Bool = false, rollbackOnFailure: Bool = false,
+        _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
+        rollback: (@Sendable () async throws -> Void)? = nil
+    ) async throws {
+        try await step(
+            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, rollback: rollback)
+    }
+
+    /// Performs a side effect within a limit, then commits a turn.
+    @discardableResult
+    public mutating func step<Value: Codable & Sendable>(
+        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable () async throws -> Value,
+        commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
+        rollback: (@Sendable (Value) async throws -> Void)? = nil
+    ) async throws -> Value {
+        let result = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
+                effect: Self.recording(effect), commit: committing(commit, of: name),
+                rollback: undoing(rollback, of: name), limit: limit))
+        return try record(of: name).value(of: result, as: Value.self)
+    }
+
+    /// Performs a side effect within a limit, then commits a turn.
+    ///
+    /// The effect receives the current ``StepAttempt``.
+    @discardableResult
+    public mutating func step<Value: Codable & Sendable>(
+        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
+        commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
+        rollback: (@Sendable (Value) async throws -> Void)? = nil
+    ) async throws -> Value {
+        try await step(
+            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            { try await effect(.running) }, commit: commit, rollback: rollback)
+    }
+
+    /// Performs a side effect that has no result within a limit, then commits a turn.
+    public mutating func step(
+        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable () async throws -> Void,
+        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
+        rollback: (@Sendable () async throws -> Void)? = nil
+    ) async throws {
+        _ = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
+                effect: Self.recording(effect), commit: committing(commit), rollback: Self.undoing(rollback),
+                limit: limit))
+    }
+
+    /// Performs a side effect that has no result within a limit, then commits a turn.
+    ///
+    /// The effect receives the current ``StepAttempt``.
+    public mutating func step(
+        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
+        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
+        rollback: (@Sendable () async throws -> Void)? = nil
+    ) async throws {
+        try await step(
+            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            { try await effect(.running) }, commit: commit, rollback: rollback)
+    }
+
+    /// Waits until a step could start at once, so that the actor need not hibernate between an earlier
+    /// operation and that step. Nothing is recorded.
+    package func reserve(_ limit: StepLimit?, forStep name: String, after earlier: String) async throws {
+        try await driver.reserve(limit, forStep: name, after: earlier, in: scope)
+    }
+}

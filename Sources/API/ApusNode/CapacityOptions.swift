@@ -1,0 +1,68 @@
+import ActorHost
+import ArgumentParser
+
+/// The flags that bound a node's steps and memory.
+struct CapacityOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            """
+            The number of steps that run at once on this node; further steps wait (default: 10000, or fewer \
+            to fit the memory). Environment: APUS_MAX_RUNNING_STEPS.
+            """, valueName: "number"))
+    var maxRunningSteps: Int?
+
+    @Option(
+        help: ArgumentHelp(
+            """
+            The number of waiting steps at which the node rejects new actors with status 429 (default: \
+            1000000, or fewer to fit the memory). Environment: APUS_MAX_WAITING_STEPS.
+            """, valueName: "number"))
+    var maxWaitingSteps: Int?
+
+    @Option(
+        help: ArgumentHelp(
+            """
+            The memory that the node may use, such as 512M or 4G (default: the limit of the container or \
+            the machine). Environment: APUS_MAX_MEMORY.
+            """, valueName: "size"))
+    var maxMemory: String?
+
+    func validate() throws {
+        var settings = HostSettings()
+        try apply(to: &settings)
+    }
+
+    func apply(to settings: inout HostSettings) throws {
+        let size = maxMemory ?? ServeCommand.environment("APUS_MAX_MEMORY")
+        settings.fit(memoryBytes: try size.map(Self.bytes) ?? ProcessMemory().limit)
+        if let count = try Self.count(maxRunningSteps, "APUS_MAX_RUNNING_STEPS") {
+            settings.runningStepsMax = count
+        }
+        if let count = try Self.count(maxWaitingSteps, "APUS_MAX_WAITING_STEPS") {
+            settings.waitingStepsMax = count
+        }
+    }
+
+    private static func count(_ flag: Int?, _ name: String) throws -> Int? {
+        guard let count = try ServeCommand.number(flag, name) else { return nil }
+        guard count >= 1 else {
+            throw ValidationError("the number of steps must be at least 1, not \(count)")
+        }
+        return count
+    }
+
+    /// Accepts the spellings of Docker, Kubernetes and systemd. Every unit is a power of 1,024.
+    static func bytes(_ text: String) throws -> Int {
+        let number = text.prefix { $0.isNumber || $0 == "." }
+        var unit = text.dropFirst(number.count).filter { !$0.isWhitespace }.lowercased()
+        if unit.hasSuffix("b") { unit.removeLast() }
+        if unit.count == 2, unit.hasSuffix("i") { unit.removeLast() }
+        guard let power = ["", "k", "m", "g", "t"].firstIndex(of: unit), let value = Double(number),
+            let bytes = Int(exactly: (value * Double(1 << (10 * power))).rounded()), bytes >= 64 << 20
+        else {
+            throw ValidationError(
+                "the memory limit is \"\(text)\"; expected a size of at least 64M, such as 4G")
+        }
+        return bytes
+    }
+}

@@ -1,0 +1,51 @@
+import Foundation
+
+/// Reads the memory that this process uses and may use.
+package struct ProcessMemory: Sendable {
+    /// Returns the text of a file; nil if it is absent.
+    package var read: @Sendable (_ path: String) -> String? = { path in
+        // Files in /proc and /sys report a size that differs from that of their contents.
+        guard let file = FileHandle(forReadingAtPath: path) else { return nil }
+        defer { try? file.close() }
+        return (try? file.read(upToCount: 16_384)).map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    package init() {}
+
+    /// The lowest limit of the machine, the process's cgroup and that cgroup's ancestors, in bytes.
+    package var limit: Int {
+        var paths = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
+        for line in read("/proc/self/cgroup")?.split(separator: "\n") ?? [] {
+            let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+            guard fields.count == 3, fields[1].isEmpty || fields[1].split(separator: ",").contains("memory")
+            else { continue }
+            var directory = fields[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/memory"
+            for name in fields[2].split(separator: "/") {
+                directory += "/\(name)"
+                paths.append(directory + (fields[1].isEmpty ? "/memory.max" : "/memory.limit_in_bytes"))
+            }
+        }
+        let limits = paths.compactMap { read($0).flatMap { Int($0.filter { !$0.isWhitespace }) } }
+        return limits.reduce(Int(clamping: ProcessInfo.processInfo.physicalMemory), min)
+    }
+
+    /// The resident bytes, without file pages, which the kernel can reclaim; nil on systems other than Linux.
+    package var resident: Int? {
+        let pages = read("/proc/self/statm")?.split(separator: " ").prefix(3).compactMap { Int($0) } ?? []
+        return pages.count == 3 ? (pages[1] - pages[2]) * Int(getpagesize()) : nil
+    }
+}
+
+extension HostSettings {
+    /// Sets `memoryBytesMax`, and lowers the limits on steps, actors and records that would not fit into it.
+    /// Set `shards` first.
+    public mutating func fit(memoryBytes: Int) {
+        memoryBytesMax = memoryBytes
+        // Running steps, waiting steps and idle actors get a quarter each.
+        let share = memoryBytes / 4
+        runningStepsMax = min(runningStepsMax, max(1, share / (32 << 10)))
+        waitingStepsMax = min(waitingStepsMax, max(1, share / 512))
+        liveActorsMax = min(liveActorsMax, max(1, share / (8 << 10) / shards))
+        backlogBytesMax = min(backlogBytesMax, memoryBytes / 8)
+    }
+}

@@ -1,0 +1,204 @@
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import LimitCore
+import Testing
+import TimeAndChance
+
+/// A limit with its storage and a clock in seconds. Steps are identified by their message numbers.
+private struct Harness {
+    var queue = LimitQueue(key: "api")
+    var stored: [[UInt8]: [UInt8]] = [:]
+    var now: UInt64 = 1_000_000_000
+    var deadline: UInt64?
+    var isCongested = false
+
+    static func id(_ number: UInt64) -> LimitEntry.ID {
+        .init(source: PartitionID(Int(number % 3)), number: number)
+    }
+
+    static func entry(_ number: UInt64, cost: UInt64 = 1, since: UInt64 = 5) throws -> LimitEntry {
+        let address = try #require(ActorAddress(path: "job/\(number)"))
+        return LimitEntry(
+            id(number), actor: ActorID(rawValue: 7), address: address, step: "ask", cost: cost, since: since)
+    }
+
+    @discardableResult
+    mutating func acquire(_ number: UInt64, _ rule: LimitRule, cost: UInt64 = 1) throws -> [UInt64] {
+        queue.acquire(try Self.entry(number, cost: cost, since: now), declaring: rule)
+        return advance()
+    }
+
+    @discardableResult
+    mutating func release(_ number: UInt64, pauseSeconds: UInt64 = 0) -> [UInt64] {
+        queue.release(Self.id(number), pauseMicros: pauseSeconds * 1_000_000, at: now)
+        return advance()
+    }
+
+    @discardableResult
+    mutating func advance(seconds: UInt64 = 0) -> [UInt64] {
+        now += seconds * 1_000_000
+        let progress = queue.advance(at: now) { [isCongested] _ in !isCongested }
+        for case .ofPartition(let operation) in progress.operations {
+            if case .put(.limit, let id, let value) = operation { stored[id] = value }
+            if case .delete(.limit, let id) = operation { stored[id] = nil }
+        }
+        deadline = progress.deadline
+        return progress.grants.map(\.id.number)
+    }
+
+    mutating func reload() throws {
+        queue =
+            try LimitQueue.restore(stored.map { ($0.key, $0.value) }).values.first ?? LimitQueue(key: "api")
+    }
+}
+
+private func rate(_ count: UInt64, perSeconds seconds: UInt64) -> LimitRule {
+    LimitRule(rate: .init(count: count, periodMicros: seconds * 1_000_000))
+}
+
+@Suite struct LimitQueueTests {
+    @Test func grantsSlotsInOrderOfArrivalAcrossARestart() throws {
+        var limit = Harness()
+        #expect(try [9, 4, 7, 2, 5].flatMap { try limit.acquire($0, LimitRule(concurrency: 2)) } == [9, 4])
+        try limit.reload()
+        #expect(limit.release(2) == [])
+        #expect(limit.release(4) == [7])
+        #expect(limit.release(4) == [])
+        #expect(limit.release(9) == [5])
+        for number: UInt64 in [7, 5] { limit.release(number) }
+        #expect(limit.queue.isIdle && limit.stored.isEmpty && limit.deadline == nil)
+    }
+
+    @Test func aCheapStepDoesNotOvertakeAnExpensiveOne() throws {
+        var limit = Harness()
+        #expect(try limit.acquire(1, rate(10, perSeconds: 60), cost: 6) == [1])
+        #expect(try limit.acquire(2, rate(10, perSeconds: 60), cost: 6) == [])
+        #expect(try limit.acquire(3, rate(10, perSeconds: 60), cost: 1) == [])
+        limit.release(1)
+        #expect(limit.deadline == limit.now + 60_000_000)
+        #expect(limit.advance(seconds: 59) == [])
+        #expect(limit.advance(seconds: 1) == [2, 3])
+    }
+
+    @Test func aCostAboveTheRateRunsAloneAndPreservesTheAverage() throws {
+        var limit = Harness()
+        #expect(try limit.acquire(1, rate(10, perSeconds: 10), cost: 30) == [1])
+        try limit.acquire(2, rate(10, perSeconds: 10))
+        #expect(limit.advance(seconds: 29) == [])
+        #expect(limit.advance(seconds: 1) == [2])
+    }
+
+    @Test func aPauseHoldsBackWaitingAndLaterSteps() throws {
+        var limit = Harness()
+        try limit.acquire(1, LimitRule(concurrency: 5))
+        limit.release(1, pauseSeconds: 30)
+        try limit.reload()
+        #expect(try limit.acquire(2, LimitRule(concurrency: 5)) == [])
+        #expect(limit.deadline == limit.now + 30_000_000)
+        #expect(limit.advance(seconds: 30) == [2])
+    }
+
+    @Test func overridesTakePrecedenceUntilTheyAreReset() throws {
+        var limit = Harness()
+        limit.queue.override(with: LimitRule(concurrency: 0))
+        limit.advance()
+        try limit.reload()
+        #expect(try (1...4).flatMap { try limit.acquire($0, LimitRule(concurrency: 3)) } == [])
+        limit.queue.override(with: LimitRule(concurrency: 1))
+        #expect(limit.advance() == [1])
+        limit.queue.reset()
+        #expect(limit.advance() == [2, 3])
+        #expect(try limit.acquire(5, LimitRule(concurrency: 4)) == [4])
+    }
+
+    @Test func aStepThatDeclaresOnlyARateKeepsTheConcurrencyOfOthers() throws {
+        var limit = Harness()
+        try limit.acquire(1, LimitRule(concurrency: 1))
+        #expect(try limit.acquire(2, rate(100, perSeconds: 1)) == [])
+    }
+
+    @Test func grantsWaitForRoomInTheOutboxAndInTheRecord() throws {
+        var limit = Harness()
+        limit.isCongested = true
+        #expect(try (1...300).flatMap { try limit.acquire($0, LimitRule(concurrency: 1_000)) } == [])
+        #expect(limit.deadline == limit.now + 50_000)
+        limit.isCongested = false
+        #expect(limit.advance() == Array(1...256))
+        #expect(limit.deadline == limit.now)
+        #expect(limit.advance() == Array(257...300))
+    }
+
+    @Test func longStandingHoldersAreAuditedLessAndLessOften() throws {
+        var limit = Harness()
+        for number: UInt64 in [1, 2] { try limit.acquire(number, LimitRule(concurrency: 1)) }
+        #expect((1...8).map { _ in limit.advance(seconds: 60) } == [[1], [1], [], [1], [], [], [], [1]])
+    }
+
+    @Test(arguments: 1...20 as ClosedRange<UInt64>) func randomTrafficNeverExceedsABound(seed: UInt64) throws
+    {
+        var (random, limit) = (SplitMix64(seed: seed), Harness())
+        let rule = LimitRule(concurrency: 4, rate: .init(count: 20, periodMicros: 640_000_000))
+        var (costs, holders) = ([UInt64: UInt64](), [UInt64]())
+        var starts: [(number: UInt64, time: UInt64)] = []
+        func note(_ grants: [UInt64]) {
+            for number in grants where !holders.contains(number) {
+                holders.append(number)
+                starts.append((number, limit.now))
+            }
+            let recent = starts.filter { $0.time + 640_000_000 > limit.now }
+            #expect(holders.count <= 4 && recent.reduce(0) { $0 + (costs[$1.number] ?? 0) } <= 20)
+        }
+        for number in 1...60 as ClosedRange<UInt64> {
+            let cost = random.next() % 6
+            costs[number] = cost
+            note(try limit.acquire(number, rule, cost: cost))
+            if random.next() % 4 == 0 { try limit.reload() }
+            note(limit.advance(seconds: random.next() % 40))
+            if random.next() % 4 > 0, let holder = holders.popLast() { note(limit.release(holder)) }
+        }
+        for _ in 0..<1_000 where !limit.queue.isIdle {
+            if let holder = holders.popLast() {
+                note(limit.release(holder))
+            } else {
+                limit.now = try #require(limit.deadline)
+                note(limit.advance())
+            }
+        }
+        #expect(starts.map(\.number) == Array(1...60))
+        #expect(limit.stored.isEmpty)
+    }
+
+    @Test func goldenBytes() throws {
+        let rule = LimitRule(concurrency: 3, rate: .init(count: 10, periodMicros: 1_000))
+        let messages: [(LimitMessage, [UInt8])] = [
+            (.acquire(step: "a", rule: rule, cost: 2), [1, 1, 1, 97, 1, 3, 1, 10, 0xE8, 7, 2]),
+            (.release(number: 9, pauseMicros: 4), [1, 2, 9, 4]),
+        ]
+        for (message, bytes) in messages {
+            #expect(message.encoded() == bytes)
+            #expect(try LimitMessage.decode(bytes) == message)
+        }
+        let entry = try Harness.entry(4)
+        let address: [UInt8] = [3, 106, 111, 98, 1, 1, 52]
+        let claim = ClaimRecord(
+            .ready, actor: entry.actor, address: entry.address, step: "a", limit: "b", number: 4)
+        #expect(claim.encoded() == [[1, 2, 7], address, [1, 97, 1, 1, 98, 4]].flatMap { $0 })
+        #expect(try ClaimRecord.decode(claim.encoded()) == claim)
+        var limit = Harness()
+        limit.now = 5
+        try limit.acquire(4, rule)
+        let key: [UInt8] = [3, 97, 112, 105]
+        #expect(limit.stored[key] == [1, 1, 3, 1, 10, 0xE8, 7, 0, 0, 0, 1, 5, 0, 1])
+        let holder: [UInt8] = [[1, 1, 0, 1, 4, 7], address, [3, 97, 115, 107, 1, 5]].flatMap { $0 }
+        #expect(limit.stored[key + [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4]] == holder)
+    }
+
+    @Test(arguments: [
+        "{}", "[]", #"{"concurency":3}"#, #"{"concurrency":-1}"#, #"{"concurrency":"3"}"#, #"{"rate":5}"#,
+        #"{"periodSeconds":5}"#, #"{"rate":5,"periodSeconds":0}"#, #"{"rate":5,"periodSeconds":1e300}"#,
+    ])
+    func invalidOverridesAreRejected(text: String) {
+        #expect(throws: ActorError.self) { try LimitRule(document: Payload(text)) }
+    }
+}
