@@ -119,7 +119,7 @@ func tests(_ name: String, in folder: String, _ uses: [Target.Dependency] = []) 
 /// Each of these folders in Examples has an actor, its test and a README.
 let examples = [
     "Onboarding", "Order", "Counter", "Worker", "EmailDrip", "Migration", "Auction", "Checkout", "Agent",
-    "OrderProcessor", "Chat",
+    "OrderProcessor", "Chat", "ChatRoom",
 ]
 let exampleActors =
     examples.map { "\($0)/\($0).swift" } + [
@@ -130,6 +130,7 @@ let exampleTests = examples.map { "\($0)/\($0)Tests.swift" } + ["Shared/FakeServ
 let otherExampleFiles =
     examples.map { "\($0)/README.md" } + [
         "README.md", "ExampleNode", "OrderProgress", "Chat/Node", "Chat/page", "Chat/run", "Chat/serve.js",
+        "ChatRoom/page", "ChatRoom/serve.js",
     ]
 
 // MARK: The package
@@ -317,7 +318,7 @@ let package = Package(
             "ApusTesting", in: "API",
             [
                 "ActorHost", "Apus", "ApusClient", "ApusModels", "ClientGateway", "ClientProtocol",
-                "MailboxCore", "PartitionStore", "StoreInMemory", logging,
+                "MailboxCore", "PartitionStore", "StoreInMemory", "AccessCore", "ReplyChannels", logging,
             ]),
 
         // Tools: the programs that operators run
@@ -430,6 +431,7 @@ let package = Package(
         tests(of: "ScheduleCore", in: "Actors", ["TimeZones"]),
         tests(of: "LimitCore", in: "Actors", ["ClientProtocol"]),
         tests(of: "StreamCore", in: "Actors", ["ClientProtocol"]),
+        tests(of: "ConnectionCore", in: "Actors", ["AccessCore", "ClientProtocol"]),
         tests(
             of: "ActorHost", in: "Actors",
             [
@@ -571,7 +573,7 @@ let package = Package(
                 "PartitionStore", "ActorHost", "ClientGateway", "OperatorCommands", "ReplicationCore",
                 "PlacementCore", "ConsensusCore", "ControlCore", "ConsensusStore", "MembershipCore",
                 "MeshProtocol", "MeshTransport", "ClusterMembership", "ClusterHost", "TimeZones",
-                "StreamCore", "LimitCore",
+                "StreamCore", "ConnectionCore", "LimitCore",
                 "ApusEventStream", "ApusModelWire", "ApusModels",
             ], path: "Tests/Fuzz/FuzzTargets", swiftSettings: house),
         tests("FuzzTests", in: "Fuzz", ["FuzzTargets"]),
@@ -581,7 +583,7 @@ let package = Package(
             [
                 "OperatorCommands", "LoadVerifier", "ApusNode", "ApusClient", "Apus", "ActorHost",
                 "ActorDatabase", "WorkflowCore", "MailboxCore", "ScheduleCore", "PlacementCore", "AccessCore",
-                "ClientGateway", "ClientProtocol", "SessionCore", "StreamCore", arguments,
+                "ClientGateway", "ClientProtocol", "SessionCore", "StreamCore", "ConnectionCore", arguments,
             ]),
     ],
     swiftLanguageModes: [.v6]

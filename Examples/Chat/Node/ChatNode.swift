@@ -5,6 +5,7 @@ import Foundation
 
 struct Chats: Registry {
     let chat: Chat
+    let room = ChatRoom()
 
     init() {
         let delay = ProcessInfo.processInfo.environment["CHAT_DEMO_WORD_MS"].flatMap(Int.init) ?? 40

@@ -20,7 +20,7 @@ import TimeAndChance
 public final class TestCluster<R: Registry>: Sendable {
     /// A client that is connected to the cluster.
     public let client: Client<R>
-    private let hosts: SharedHosts
+    let hosts: SharedHosts
     private let gateway: ClientGateway
     private let rest: Rest
 

@@ -31,7 +31,7 @@ public struct FuzzTarget: Sendable {
         .queuedMessage, .retainedEvents, .scheduleBook, .accessBook, .requestContext, .actionTurn,
         .deduplicationEntry,
         .requestIdentity, .stagedPart, .zoneFile, .streamEvent, .streamHeader, .streamJSON,
-        .replyRecord,
+        .connectionRecord, .connectionEvent, .connectionInput, .replyRecord,
         .actorMessage, .messageBatch, .batchResult, .messageStreams, .undeliveredMessage,
         .batchHeader, .controlEntry, .witness, .actorImage, .renewal, .identityFile, .keyCoding, .logScan,
         .jsonValue, .cbor, .jsonObject, .httpRoute, .knownActor, .messageAssembly, .operatorDocuments,

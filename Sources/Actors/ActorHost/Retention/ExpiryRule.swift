@@ -46,6 +46,11 @@ struct ExpiryRule {
     }
 
     private func hasPendingWork(_ actor: StoredActor, _ run: RunRecord) throws -> Bool {
+        // Connected clients use their actor without waking it.
+        let marker = TurnOperation.itemID(actor.id.rawValue)
+        if try store.item(marker, of: .partition, in: partition, space: .connectedActor) != nil {
+            return true
+        }
         guard run.status.hasEnded else {
             return try store.history(of: actor.id, in: partition, run.life).contains(where: \.awaitsResult)
         }

@@ -1,0 +1,69 @@
+import Apus
+
+/// A chat room with presence, private messages and typing indicators.
+public struct ChatRoom: DurableActor {
+    public struct Join: Codable, Sendable {
+        public var name: String
+        public init(name: String) { self.name = name }
+    }
+
+    public struct Draft: Codable, Sendable {
+        public var text: String
+        /// The recipient of a private message.
+        public var to: String?
+        public init(_ text: String, to: String? = nil) { (self.text, self.to) = (text, to) }
+    }
+
+    public struct Line: Codable, Sendable {
+        public var number: Int, from: String, to: String?, text: String
+    }
+
+    public struct State: DurableState {
+        var count = 0
+        /// The latest public lines.
+        var lines: [Line] = []
+        public init() {}
+    }
+
+    public struct PresenceState: Codable, Sendable { public var name: String }
+
+    public struct Events: Declarations {
+        public let history = Event<[Line]>()
+        public let said = Event<Line>()
+        public let typing = Signal<Bool>()
+        public init() {}
+    }
+
+    public struct Actions: Declarations {
+        public let say = Action<Draft, NoOutput> { turn, draft in
+            guard let from = turn.connection?.user else { throw ActorError("not_connected", "join first") }
+            guard 1...1_000 ~= draft.text.utf8.count else {
+                throw ActorError("invalid_text", "a message must have 1 to 1,000 bytes")
+            }
+            turn.state.count += 1
+            let line = Line(number: turn.state.count, from: from, to: draft.to, text: draft.text)
+            guard let to = draft.to else {
+                turn.state.lines = turn.state.lines.suffix(49) + [line]
+                return turn.broadcast(\.said, line, to: .all)
+            }
+            guard !turn.connections(.user(to)).isEmpty else { throw ActorError("absent", "\(to) has left") }
+            for user in Set([from, to]) { turn.broadcast(\.said, line, to: .user(user)) }
+        }
+        public let lines = Query<[Line]> { $0.state.lines }
+        public init() {}
+    }
+
+    public init() {}
+
+    public func onConnect(
+        _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: Join
+    ) throws {
+        guard 1...64 ~= parameters.name.utf8.count else {
+            throw ActorError("invalid_name", "a name must have 1 to 64 bytes")
+        }
+        // With a JWT, the user is its subject. Without one, anyone can join under any name.
+        connection.user = turn.caller?.subject ?? parameters.name
+        connection.presence = PresenceState(name: parameters.name)
+        turn.broadcast(\.history, turn.state.lines, to: .sender)
+    }
+}

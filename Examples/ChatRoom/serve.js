@@ -1,0 +1,10 @@
+// Serves the chat room's page for the nodes whose URLs you pass:
+//
+//     node serve.js http://127.0.0.1:7420
+
+import { fileURLToPath } from "node:url"
+import { serve } from "../OrderProgress/serve.js"
+
+const nodes = process.argv.length > 2 ? process.argv.slice(2) : ["http://127.0.0.1:7420"]
+await serve({ port: 8000, folder: fileURLToPath(new URL("page", import.meta.url)), nodes })
+console.log("open http://localhost:8000")

@@ -1,0 +1,135 @@
+import AccessCore
+import Apus
+import ApusIdentifiers
+import ClientProtocol
+import ReplyChannels
+import Synchronization
+
+/// Passes the requests of one test user to a node, with the user's claims.
+///
+/// The link itself interrupts and resumes connections, so both have happened when `setOnline` returns. A real
+/// socket would make a test wait for the client's retries.
+final class UserLink: ActorService {
+    private struct Call {
+        let request: ActorRequest
+        let reply: @Sendable (Result<ActorReply, ActorError>) -> Void
+        /// The current attempt; nil while the user is offline.
+        var attempt: Attempt?
+
+        var isConnect: Bool {
+            if case .connection(let use) = request.operation { use.command == .connect } else { false }
+        }
+    }
+
+    private struct Attempt {
+        let number: UInt64
+        var token: RequestToken?
+        var channel: ReplyChannel?
+    }
+
+    private struct State {
+        var isOnline = true
+        var lastNumber: UInt64 = 0
+        var calls: [UInt64: Call] = [:]
+    }
+
+    private let claims: Claims
+    private let node: any ActorService
+    private let state = Mutex(State())
+
+    init(_ claims: Claims, to node: any ActorService) { (self.claims, self.node) = (claims, node) }
+
+    func setOnline(_ isOnline: Bool) {
+        let (waiting, interrupted) = state.withLock { state in
+            state.isOnline = isOnline
+            let ids = isOnline ? [] : state.calls.filter(\.value.isConnect).keys.sorted()
+            return (state.calls.keys.sorted(), ids.compactMap { state.calls[$0]?.attempt.take() })
+        }
+        interrupted.forEach(cancel)
+        waiting.forEach(send)
+    }
+
+    private func send(_ id: UInt64) {
+        let next = state.withLock { state -> (ActorRequest, Bool, UInt64)? in
+            guard state.isOnline, let call = state.calls[id], call.attempt == nil else { return nil }
+            state.lastNumber += 1
+            state.calls[id]?.attempt = Attempt(number: state.lastNumber)
+            return (call.request, call.isConnect, state.lastNumber)
+        }
+        guard case (var request, let isConnect, let number)? = next else { return }
+        var attempt = Attempt(number: number)
+        if isConnect, let stream = request.stream {
+            request.prepareRetry(after: stream.progress)
+            attempt.channel = Self.relay(to: stream)
+            request.stream = attempt.channel
+        }
+        attempt.token = node.submit(request) { [self] result in
+            let call = state.withLock {
+                $0.calls[id]?.attempt?.number == number ? $0.calls.removeValue(forKey: id) : nil
+            }
+            call?.reply(result)
+        }
+        let isCurrent = state.withLock { [attempt] state in
+            guard state.calls[id]?.attempt?.number == number else { return false }
+            state.calls[id]?.attempt = attempt
+            return true
+        }
+        if !isCurrent { cancel(attempt) }
+    }
+
+    /// A channel that can be closed without closing the client's stream.
+    private static func relay(to stream: any ReplyStream) -> ReplyChannel {
+        let channel = ReplyChannel(StreamStart(credit: 0, position: stream.attach { _ in }.position)) {
+            stream.yield($0)
+        }
+        let start = stream.attach { [weak channel] signal in
+            if case .credit(let credit) = signal { channel?.grant(credit) } else { channel?.close() }
+        }
+        channel.grant(start.credit)
+        return channel
+    }
+
+    private func cancel(_ attempt: Attempt) {
+        attempt.channel?.close()
+        attempt.token.map(node.abandon)
+    }
+
+    // MARK: ActorService
+
+    var kinds: [String] { node.kinds }
+    var virtualTime: UInt64? { node.virtualTime }
+
+    func submit(
+        _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
+    ) -> RequestToken {
+        var request = request
+        request.context?.name = claims.callerName
+        request.context?.scopes = .call
+        request.context?.claims = claims
+        let id = state.withLock { [request] state in
+            state.lastNumber += 1
+            state.calls[state.lastNumber] = Call(request: request, reply: reply)
+            return state.lastNumber
+        }
+        send(id)
+        return RequestToken(rawValue: id)
+    }
+
+    func abandon(_ token: RequestToken) {
+        state.withLock { $0.calls.removeValue(forKey: token.rawValue) }?.attempt.map(cancel)
+    }
+
+    func subscribe(
+        to event: String, of actor: ActorAddress, after position: String?,
+        deliver: @escaping @Sendable (EventDelivery) -> Void
+    ) throws(ActorError) -> SubscriptionID {
+        try node.subscribe(to: event, of: actor, after: position, deliver: deliver)
+    }
+
+    func unsubscribe(_ subscription: SubscriptionID) { node.unsubscribe(subscription) }
+    func status() async -> Payload { await node.status() }
+
+    func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
+        try await node.list(kind: kind, after: after, limit: limit)
+    }
+}

@@ -1,0 +1,112 @@
+import AccessCore
+import ClientProtocol
+import ConnectionCore
+import Testing
+import TimeAndChance
+
+struct DeliveryTests {
+    /// Clients read at random speeds and resume at random, while connections, tags and presence change.
+    @Test(arguments: 1...20 as ClosedRange<UInt64>)
+    func everyClientGetsItsEventsOnceAndTheFinalPresence(seed: UInt64) throws {
+        var (random, room) = (SplitMix64(seed: seed), Room())
+        func pick(_ count: Int) -> Int { Int(random.next() % UInt64(count)) }
+        // The model: for each client its tag, its presence, when that was set, and its events.
+        var guests: [(client: RoomClient, tag: String, mood: String, setAt: Int, expected: [String])] = []
+        for step in 1...150 {
+            let (index, name) = (pick(max(1, guests.count)), "n\(pick(3))")
+            switch guests.isEmpty ? 0 : pick(9) {
+            case 0: guests.append((RoomClient(try room.join(name), in: room), "", "0", step, []))
+            case 1:
+                let record = guests.remove(at: index).client.record
+                room.turn { $0.end(record.id, .left) }
+                room.turn { $0.remove(record) }
+            case 2:
+                var record = try #require(room.book[guests[index].client.record.key])
+                (record.tags, record.presence) = ([name], Array("\(step)".utf8))
+                try room.turn { try $0.update(record) }
+                (guests[index].tag, guests[index].mood, guests[index].setAt) = (name, "\(step)", step)
+            case 3, 4, 5:
+                let choice = pick(3)
+                let audience: ConnectionAudience = [.all, .user(name), .tag(name)][choice]
+                try room.turn { try $0.send(event: "e", Array("\(step)".utf8), to: audience) }
+                for (index, guest) in guests.enumerated()
+                where [name, guest.client.record.user, guest.tag][choice] == name {
+                    guests[index].expected.append("\(step)")
+                }
+            case 6:
+                try room.reload()
+                for index in guests.indices { guests[index].client.resume(in: room) }
+            case 7: room.feed.flush(room.book)
+            default: try guests[index].client.read(&room, limit: pick(6))
+            }
+        }
+        room.feed.flush(room.book)
+        let moods = Dictionary(guests.sorted { $0.setAt < $1.setAt }.map { ($0.client.record.user, $0.mood) })
+        {
+            $1
+        }
+        for var guest in guests {
+            try guest.client.read(&room)
+            #expect(guest.client.events == guest.expected && guest.client.gaps == 0)
+            #expect(guest.client.presence == moods)
+        }
+    }
+
+    @Test func theLogIsBoundedByBytesAndDeletedWithTheLastConnection() throws {
+        var room = Room()
+        let record = try room.join("a")
+        let large = Array("\"\(String(repeating: "x", count: 500 << 10))\"".utf8)
+        for _ in 0..<10 { try room.turn { try $0.send(event: "e", large, to: .all) } }
+        #expect(room.book.events.map(\.number) == Array(3...10))
+        room.turn { $0.end(record.id, .left) }
+        try room.reload()
+        #expect(room.book.events.isEmpty && room.book.ended.map(\.ending) == [.left])
+    }
+
+    @Test(arguments: ["7", "-1", "x", "+0"]) func aForeignPositionIsAGap(position: String) throws {
+        var room = Room()
+        let record = try room.join("a")
+        try room.turn { try $0.send(event: "e", [0x31], to: .all) }
+        var client = RoomClient(record, in: room, after: position)
+        try client.read(&room)
+        #expect(client.gaps == 1 && client.events.isEmpty)
+    }
+
+    @Test func aLargePresenceArrivesInPartsAndAReaderFarBehindGetsANewSnapshot() throws {
+        var room = Room()
+        var slow = RoomClient(try room.join("slow"), in: room)
+        var quick = RoomClient(try room.join("quick"), in: room)
+        room.feed.flush(room.book)
+        try slow.read(&room)
+        for number in 0..<1_300 {
+            try room.join("\(number)", presence: "\"\(String(repeating: "x", count: 1_000))\"")
+            guard number % 100 == 99 else { continue }
+            room.feed.flush(room.book)
+            try quick.read(&room)
+        }
+        try slow.read(&room)
+        #expect(slow.presence == quick.presence && slow.presence.count == 1_302)
+        #expect(slow.snapshots == 2 && quick.snapshots == 1 && slow.largestValue < 130 << 10)
+    }
+
+    @Test func aSessionThatChangesItsSubjectLosesItsConnection() throws {
+        var room = Room()
+        let record = try room.join("a")
+        #expect(ConnectionDraft(room.book, session: record.id).sender?.user == "a")
+        #expect(ConnectionDraft(room.book, session: record.id, subject: "eve").sender == nil)
+        #expect(room.book[ConnectionKey(id: record.id, number: 1, subject: "eve")] == nil)
+    }
+
+    @Test func aRestartedGracePeriodEndsOnlyAtItsNewDeadline() {
+        var periods = GracePeriods()
+        let (first, second) = (ConnectionID(rawValue: 1), ConnectionID(rawValue: 2))
+        periods.start(first, until: Timestamp(rawValue: 10))
+        for time in 20...200 as ClosedRange<UInt64> {
+            periods.cancel(second)
+            periods.start(second, until: Timestamp(rawValue: time))
+        }
+        #expect(periods.expired(at: Timestamp(rawValue: 199), limit: 9) == [first])
+        periods.cancel(first)
+        #expect(periods.next == Timestamp(rawValue: 200))
+    }
+}

@@ -1,0 +1,90 @@
+import AccessCore
+import ByteCoding
+import ClientProtocol
+import ConnectionCore
+import TimeAndChance
+
+/// An actor's connections, with their stored items and their presence feed.
+struct Room {
+    private(set) var book = ConnectionBook()
+    var feed = PresenceFeed(ConnectionBook())
+    var eventsMax = 4_096
+    private var items: [[UInt8]: [UInt8]] = [:]
+    private var lastID: UInt64 = 0
+
+    mutating func turn(_ body: (inout ConnectionDraft) throws -> Void) rethrows {
+        var draft = ConnectionDraft(book)
+        try body(&draft)
+        for change in draft.changes { apply(change) }
+        if let trim = book.trimming(to: eventsMax) { apply(trim) }
+    }
+
+    @discardableResult
+    mutating func join(_ user: String, presence: String = "0") throws -> ConnectionRecord {
+        lastID += 1
+        let key = ConnectionKey(id: ConnectionID(rawValue: lastID), number: 1)
+        var record = ConnectionRecord(key, user: user, since: Timestamp(rawValue: 0))
+        record.presence = Array(presence.utf8)
+        try turn { draft in
+            record = draft.begin(record)
+            try draft.accept(record)
+        }
+        return record
+    }
+
+    /// Replaces memory with the stored items, as a new owner does.
+    mutating func reload() throws {
+        let sorted = items.sorted { $0.key.lexicographicallyPrecedes($1.key) }
+        book = try ConnectionBook(items: sorted.map { ($0.key, $0.value) })
+        feed = PresenceFeed(book)
+    }
+
+    private mutating func apply(_ change: ConnectionChange) {
+        if case .put(let record) = change { feed.note(record, replacing: book.open[record.id]) }
+        book.apply(change)
+        switch change.operation {
+        case .put(_, let id, let value): items[id] = value
+        case .delete(_, let id): items[id] = nil
+        case .deleteRange(_, let first, let last):
+            items = items.filter {
+                $0.key.lexicographicallyPrecedes(first) || last.lexicographicallyPrecedes($0.key)
+            }
+        default: break
+        }
+    }
+}
+
+/// A client that applies the values of its connection.
+struct RoomClient {
+    let record: ConnectionRecord
+    private var cursor: ConnectionCursor
+    private var position: String?
+    private(set) var events: [String] = []
+    private(set) var presence: [String: String] = [:]
+    private(set) var (gaps, snapshots, largestValue) = (0, 0, 0)
+
+    init(_ record: ConnectionRecord, in room: Room, after position: String? = nil) {
+        self.record = record
+        cursor = ConnectionCursor(record, after: position, in: room.book, presence: room.feed)
+    }
+
+    mutating func resume(in room: Room) {
+        cursor = ConnectionCursor(record, after: position, in: room.book, presence: room.feed)
+    }
+
+    mutating func read(_ room: inout Room, limit: Int = .max) throws {
+        for _ in 0..<limit {
+            guard let bytes = cursor.next(in: room.book, &room.feed)?.bytes else { return }
+            (position, largestValue) = (cursor.takePosition(), max(largestValue, bytes.count))
+            let members = try JSONSlice.members(of: bytes.span)
+            if members["type"]?.string(in: bytes.span) == "gap" { gaps += 1 }
+            if let payload = members["payload"] { events.append(payload.payload(in: bytes.span).text) }
+            if members["reset"] != nil { (presence, snapshots) = ([:], snapshots + 1) }
+            guard let users = members["users"]?.payload(in: bytes.span).bytes else { continue }
+            for (user, value) in try JSONSlice.members(of: users.span) {
+                presence[user] = value.payload(in: users.span).text
+            }
+            for user in members["left"]?.strings(in: bytes.span) ?? [] { presence[user] = nil }
+        }
+    }
+}

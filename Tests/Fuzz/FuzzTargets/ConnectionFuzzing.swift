@@ -1,0 +1,61 @@
+import AccessCore
+import ClientProtocol
+import ConnectionCore
+import TimeAndChance
+
+extension FuzzTarget {
+    /// A stored connection survives being stored again, and can be listed and followed.
+    public static let connectionRecord = FuzzTarget("ConnectionRecord", corpus: connectionRecords) { bytes in
+        guard let record = try? ConnectionRecord.decode(bytes) else { return nil }
+        var book = ConnectionBook()
+        book.apply(.put(record))
+        var feed = PresenceFeed(book)
+        var cursor = ConnectionCursor(record, after: nil, in: book, presence: feed)
+        while cursor.next(in: book, &feed) != nil {}
+        _ = (try? ConnectionPage(.null))?.document(of: book) { _ in true }
+        return (try? ConnectionRecord.decode(record.encoded())) == record
+            ? nil : "a connection changed when it was stored again: \(record)"
+    }
+
+    public static let connectionEvent = FuzzTarget("ConnectionEvent", corpus: connectionEvents) { bytes in
+        guard let event = try? ConnectionEvent.decode(bytes) else { return nil }
+        guard var book = try? ConnectionBook(items: [([1], bytes)]) else {
+            return "a valid event is rejected"
+        }
+        var cursor = ConnectionCursor(sampleConnection, after: "0", in: book, presence: nil)
+        while cursor.nextEvent(in: book) != nil {}
+        if let trim = book.trimming(to: 1) { book.apply(trim) }
+        return (try? ConnectionEvent.decode(event.encoded())) == event
+            ? nil : "an event changed when it was stored again: \(event)"
+    }
+
+    /// The documents that clients send.
+    public static let connectionInput = FuzzTarget("ConnectionInput", corpus: connectionInputs) { bytes in
+        _ = try? ConnectionPage(Payload(bytes))
+        guard let input = try? ConnectionInput(Payload(bytes)) else { return nil }
+        return (try? ConnectionInput(input.document)) == input
+            ? nil : "an input changed when it was sent again: \(input)"
+    }
+
+    private static let sampleConnection = ConnectionRecord(
+        ConnectionKey(id: ConnectionID(rawValue: 7), number: 2, subject: "ada"), user: "ada",
+        since: Timestamp(rawValue: 1_000))
+
+    private static let connectionRecords: [[UInt8]] = {
+        var full = sampleConnection
+        (full.tags, full.state, full.presence) = (["red", "team"], Array("{}".utf8), Array("[1]".utf8))
+        var ended = full
+        ended.ending = .closedByActor("banned")
+        return [sampleConnection, full, ended].map { $0.encoded() }
+    }()
+
+    private static let connectionEvents: [[UInt8]] = [
+        .value(Payload("{}"), to: .all(except: 3)), .value(Payload("1"), to: .only([0, 2, 900])),
+        ConnectionEvent.Content.closed(ConnectionID(rawValue: 7), number: 2, ordinal: 0, .replaced),
+    ].map { ConnectionEvent(number: 1, $0).encoded() }
+
+    private static let connectionInputs = [
+        #"{"number":1,"parameters":{"name":"ada"},"presence":false}"#,
+        #"{"number":2,"name":"typing","payload":true}"#, #"{"after":"7","limit":10}"#,
+    ].map { Array($0.utf8) }
+}
