@@ -4,6 +4,7 @@ import ClientGateway
 import JWTAuthentication
 import Logging
 import NodeAssembly
+import ServiceLifecycle
 import Synchronization
 
 extension ApusNode {
@@ -43,6 +44,10 @@ extension ApusNode {
         /// signals to your own crash reporter. Handlers that another node of the process has installed stay
         /// in place.
         public var handlesTraps = true
+        /// How often counters and gauges are reported to swift-metrics, if a backend is installed.
+        public var metricsInterval: Duration = .seconds(10)
+        /// Dimensions to add to all metrics in swift-metrics, to tell the nodes of one process apart.
+        public var metricsDimensions: [String: String] = [:]
         public var logger = Logger(label: "apus")
 
         public init(
@@ -84,16 +89,25 @@ extension ApusNode {
         node.mcpKinds = configuration.mcpKinds
         node.gateway.servesInspector = configuration.servesInspector
         node.gateway.origins = try BrowserOrigins(allowing: configuration.allowedOrigins)
+        let metrics = MetricsReporter(dimensions: configuration.metricsDimensions)
+        if let metrics {
+            node.settings.latencyObserver = { metrics.observe($0, label: $1, micros: $2) }
+            node.gateway.latencyObserver = node.settings.latencyObserver
+        }
         let (failures, failure) = AsyncStream<any Error>.makeStream(bufferingPolicy: .bufferingOldest(1))
         let running = try await Node.start(registry, configuration: node, logger: configuration.logger) {
             failure.yield($0)
         }
-        return EmbeddedNode(running, host: configuration.host, failures: failures, failure: failure)
+        let reporting = metrics.map {
+            $0.poll(every: configuration.metricsInterval) { await running.figures() }
+        }
+        return EmbeddedNode(
+            running, host: configuration.host, failures: failures, failure: failure, reporting: reporting)
     }
 }
 
-/// A node that runs inside this program.
-public final class EmbeddedNode: Sendable {
+/// A node that runs inside this program, by itself or in a `ServiceGroup`.
+public final class EmbeddedNode: Service {
     /// The port that clients connect to.
     public var port: Int { node.port }
     /// The URL for clients, as `http://HOST:PORT`.
@@ -101,24 +115,31 @@ public final class EmbeddedNode: Sendable {
     private let node: Node
     private let failures: AsyncStream<any Error>
     private let failure: AsyncStream<any Error>.Continuation
+    private let reporting: Task<Void, Never>?
     private let stopping = Mutex<Task<Void, any Error>?>(nil)
 
     fileprivate init(
         _ node: Node, host: String, failures: AsyncStream<any Error>,
-        failure: AsyncStream<any Error>.Continuation
+        failure: AsyncStream<any Error>.Continuation, reporting: Task<Void, Never>?
     ) {
         self.node = node
+        self.reporting = reporting
         self.failures = failures
         self.failure = failure
         address = "http://\(host.contains(":") ? "[\(host)]" : host):\(node.port)"
     }
 
-    /// Serves until the task is cancelled or `stop` is called, then shuts down gracefully.
+    /// Serves until the service group shuts down, the task is cancelled or `stop` is called. Then stops
+    /// gracefully.
     /// - Throws: An error if the disk can no longer be written. The node acknowledges nothing after that.
     public func run() async throws {
-        for await failure in failures {
-            Task { try? await stop() }
-            throw failure
+        try await withGracefulShutdownHandler {
+            for await failure in failures {
+                Task { try? await stop() }
+                throw failure
+            }
+        } onGracefulShutdown: { [failure] in
+            failure.finish()
         }
         try await stop()
     }
@@ -128,8 +149,11 @@ public final class EmbeddedNode: Sendable {
         let task = stopping.withLock { stopping in
             let task =
                 stopping
-                ?? Task { [node, failure] in
+                ?? Task { [node, failure, reporting] in
                     defer { failure.finish() }
+                    // The last report must end first, because a stopped node does not respond to it.
+                    reporting?.cancel()
+                    await reporting?.value
                     try await node.stop()
                 }
             stopping = task

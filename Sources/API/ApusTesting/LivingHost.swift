@@ -239,6 +239,7 @@ final class LivingHost: ActorService {
 
     var virtualTime: UInt64? { clock.reading().wall.rawValue }
     func status() async -> Payload { await life.host.status() }
+    func busiest(limit: Int) async -> LoadDocument { await life.host.busiest(limit: limit) }
     func figures() async -> [NodeFigure] { await life.host.figures() }
 
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {

@@ -134,6 +134,9 @@ public final class Node: Sendable {
         }
     }
 
+    /// All metrics of the node.
+    package func figures() async -> [NodeFigure] { await gateway.figures() }
+
     /// Takes no more work, answers what is under way, settles every actor and closes the store.
     public func stop() async throws {
         await gateway.stop(within: stopTimeout)

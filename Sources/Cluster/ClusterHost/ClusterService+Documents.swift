@@ -9,6 +9,10 @@ import Synchronization
 extension ClusterService {
     public func status() async -> Payload { await local.status() }
 
+    public var hasCaughtUp: Bool { maps.hasCaughtUp.load(ordering: .relaxed) }
+
+    public func busiest(limit: Int) async -> LoadDocument { await local.busiest(limit: limit) }
+
     public func figures() async -> [NodeFigure] {
         let partitions = maps.map?.partitions ?? []
         let owned = partitions.count { $0.owner?.node == me }

@@ -29,13 +29,14 @@ public final class ClientGateway: Sendable {
     private let group: MultiThreadedEventLoopGroup
     private let inboxes: [LoopWorkQueue]
     private let connections: ConnectionRegistry
-    private let departure: Departure
+    private let context: GatewayContext
+    private var departure: Departure { context.departure }
     private let logger: Logger
     private let stopping = Mutex<Task<Void, Never>?>(nil)
 
     private init(
         servers: [any Channel], group: MultiThreadedEventLoopGroup, inboxes: [LoopWorkQueue],
-        connections: ConnectionRegistry, departure: Departure, logger: Logger
+        connections: ConnectionRegistry, context: GatewayContext, logger: Logger
     ) {
         port = servers[0].localAddress?.port ?? 0
         securePort = servers.count > 1 ? servers[1].localAddress?.port : nil
@@ -43,12 +44,15 @@ public final class ClientGateway: Sendable {
         self.group = group
         self.inboxes = inboxes
         self.connections = connections
-        self.departure = departure
+        self.context = context
         self.logger = logger
     }
 
     /// Connections that are open now.
     public var connectionCount: Int { connections.count }
+
+    /// All metrics of the node.
+    package func figures() async -> [NodeFigure] { await context.figures() }
 
     /// Binds and begins to serve.
     /// - Parameters:
@@ -125,7 +129,7 @@ public final class ClientGateway: Sendable {
         }
         let gateway = ClientGateway(
             servers: servers, group: group, inboxes: Array(inboxes.values), connections: connections,
-            departure: context.departure, logger: logger)
+            context: context, logger: logger)
         logger.info("serving clients", metadata: ["host": "\(host)", "port": "\(gateway.port)"])
         return gateway
     }

@@ -63,6 +63,12 @@ public final class DeferredActorService: ActorService {
         return Payload(text.bytes)
     }
 
+    public var hasCaughtUp: Bool { service?.hasCaughtUp ?? false }
+
+    public func busiest(limit: Int) async -> LoadDocument {
+        await service?.busiest(limit: limit) ?? LoadDocument()
+    }
+
     public func figures() async -> [NodeFigure] { await service?.figures() ?? [] }
 
     public func list(

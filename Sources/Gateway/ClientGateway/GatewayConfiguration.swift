@@ -1,3 +1,4 @@
+import ApusTracing
 import ClientProtocol
 import NIOCore
 import SessionCore
@@ -40,6 +41,10 @@ public struct GatewayConfiguration: Sendable {
     package var webhooks: [WebhookRoute] = []
     /// The tools at `/mcp`; nil if the path is disabled.
     package var mcp: MCPServer?
+    /// The tracer that was installed when the configuration was created; nil if there is none.
+    package var tracer = TraceSpan.installedTracer
+    /// Receives the duration of each request, on any thread.
+    package var latencyObserver: LatencyMetric.Observer?
     /// A second port, for clients that want TLS.
     public var secure: SecureListener?
     /// The name that `welcome` tells clients; for people and logs.

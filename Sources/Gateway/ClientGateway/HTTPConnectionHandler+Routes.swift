@@ -34,7 +34,9 @@ extension HTTPConnectionHandler {
         if let refusal = refusal(of: exchange) { return answer(HTTPAnswer(refusal)) }
         switch exchange.route {
         // Whoever watches the node does not need it.
-        case .success(.health), .success(.status), .success(.metrics), .success(.cluster): break
+        case .success(.health), .success(.readiness), .success(.status), .success(.metrics),
+            .success(.cluster):
+            break
         default: gateway.departure.noteRequest()
         }
         switch exchange.route {
@@ -64,12 +66,9 @@ extension HTTPConnectionHandler {
                     id: exchange.number, actor: actor, event: event, after: exchange.lastEventID ?? position),
                 unlessActor: other)
         case .success(.metrics):
-            let (backups, secure) = (gateway.backups, gateway.configuration.secure)
-            fetch(needing: .read) { service in
-                let own = backups.figures() + (secure?.certificate.figures ?? [])
-                return Payload(NodeFigure.text(await service.figures() + own))
-            }
-        case .success(.health), .success(.status): reportHealth(exchange)
+            fetch(needing: .read) { [gateway] _ in Payload(NodeFigure.text(await gateway.figures())) }
+        case .success(.busiest(let limit)): fetch(needing: .read) { await $0.busiest(limit: limit).payload }
+        case .success(.health), .success(.readiness), .success(.status): reportHealth(exchange)
         case .success(.whoami):
             fetch { [gateway, pass = exchange.pass] (_) throws(ActorError) in try gateway.describeCaller(pass)
             }
@@ -115,7 +114,12 @@ extension HTTPConnectionHandler {
 
     private func reportHealth(_ exchange: HTTPExchange) {
         let isKnown = !exchange.hasForeignHost && (try? gateway.access.caller(exchange.pass)) != nil
-        let isLeaving = isStopping || exchange.route == .success(.health) && gateway.departure.hasBegun
+        let isLeaving = isStopping || exchange.route != .success(.status) && gateway.departure.hasBegun
+        if exchange.route == .success(.readiness), !isLeaving, gateway.service.obstacle == nil,
+            !gateway.service.hasCaughtUp
+        {
+            return answer(HTTPAnswer(ActorError(.nodeCatchingUp, "the node's replicas are not in sync yet")))
+        }
         fetch { [gateway] (_) throws(ActorError) in
             try await gateway.health(showsDetails: isKnown, isStopping: isLeaving)
         }

@@ -19,6 +19,10 @@ package enum HTTPRoute: Hashable {
 
     case health
     case status
+    /// Like `health`, but succeeds only after the node's replicas have caught up.
+    case readiness
+    /// The actors and partitions with the highest load.
+    case busiest(limit: Int)
     /// Measurements for Prometheus.
     case metrics
     /// - Parameter statuses: only actors whose runs are at one of them; empty: all.
@@ -70,6 +74,7 @@ package enum HTTPRoute: Hashable {
         // Substrings are compared by characters, strings by bytes.
         switch (String(segments[0]), segments.count) {
         case ("healthz", 1): self = try Self.readOnly(.health, method)
+        case ("readyz", 1): self = try Self.readOnly(.readiness, method)
         case ("status", 1): self = try Self.readOnly(.status, method)
         case ("metrics", 1): self = try Self.readOnly(.metrics, method)
         case ("connect", 1): self = try Self.readOnly(.connect, method)
@@ -98,14 +103,8 @@ package enum HTTPRoute: Hashable {
         case ("limits", _):
             self = .limits(try LimitRoute(method: method, path: path, query: parts.count > 1 ? parts[1] : ""))
         case ("backup", 2...3): self = .backup(try Self.backup(segments.dropFirst(), method))
-        case ("audit", 1):
-            let limit =
-                parts.count > 1 ? parts[1].split(separator: "&").first { $0.hasPrefix("limit=") } : nil
-            guard let number = limit.map({ Int($0.dropFirst(6)) }) ?? 100, 1...Self.listMax ~= number else {
-                throw Refusal(
-                    error: .validation("limit must be between 1 and \(Self.listMax)", field: "limit"))
-            }
-            self = try Self.readOnly(.audit(limit: number), method)
+        case ("audit", 1): self = try Self.readOnly(.audit(limit: Self.limit(parts, default: 100)), method)
+        case ("busiest", 1): self = try Self.readOnly(.busiest(limit: Self.limit(parts, default: 10)), method)
         case ("cluster", 2) where segments[1] == "map":
             let query = parts.count > 1 ? parts[1] : ""
             self = try Self.readOnly(.cluster(try Self.map(query: query)), method)
@@ -120,9 +119,18 @@ package enum HTTPRoute: Hashable {
     /// its own.
     var isPublic: Bool {
         switch self {
-        case .health, .webhook, .cluster(.admit), .cluster(.describe): true
+        case .health, .readiness, .webhook, .cluster(.admit), .cluster(.describe): true
         default: false
         }
+    }
+
+    /// The parameter `limit` of a URI that is split into its path and its query.
+    private static func limit(_ parts: [Substring], default standard: Int) throws(Refusal) -> Int {
+        let limit = parts.count > 1 ? parts[1].split(separator: "&").first { $0.hasPrefix("limit=") } : nil
+        guard let number = limit.map({ Int($0.dropFirst(6)) }) ?? standard, 1...listMax ~= number else {
+            throw Refusal(error: .validation("limit must be between 1 and \(listMax)", field: "limit"))
+        }
+        return number
     }
 
     /// The parts of a path. A slash at its end says nothing, except in a key, whose parts may be empty.

@@ -188,6 +188,12 @@ public protocol ActorService: Sendable {
     /// What the node has measured, for `/metrics`.
     func figures() async -> [NodeFigure]
 
+    /// This node's actors and partitions with the highest recent load.
+    func busiest(limit: Int) async -> LoadDocument
+
+    /// Whether the node's replicas have been in sync since the process started.
+    var hasCaughtUp: Bool { get }
+
     /// Addresses and short descriptions of stored actors in address order, as a JSON object with an array
     /// `actors`.
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload
@@ -197,6 +203,8 @@ extension ActorService {
     public var obstacle: ActorError? { nil }
     public var virtualTime: UInt64? { nil }
     public func figures() async -> [NodeFigure] { [] }
+    public func busiest(limit: Int) async -> LoadDocument { LoadDocument() }
+    public var hasCaughtUp: Bool { true }
 
     public func subscribe(
         to event: String, of actor: ActorAddress, deliver: @escaping @Sendable (EventDelivery) -> Void

@@ -220,6 +220,10 @@ extension ActorError.Code {
         "node.stopping", 503, retry: .after(seconds: 1), "Retry on another node, or after the restart.")
     /// The node is still connecting to its cluster.
     public static let nodeStarting = Self("node.starting", 503, retry: .shortly, "Retry shortly.")
+    /// `/readyz` found that the node serves requests, but that its replicas are not in sync yet.
+    public static let nodeCatchingUp = Self(
+        "node.catching_up", 503, retry: .shortly,
+        "Wait before you stop another node. `apus cluster nodes` shows the progress.")
     /// The node was started with `--mesh` but belongs to no cluster.
     public static let notMember = Self(
         "node.not_member", 503, "Run `apus cluster init` or `apus cluster join`.")
@@ -333,6 +337,7 @@ extension ActorError.Code {
         upgradeRequired, versionNotSupported, sessionExpired, tooManySubscriptions, tooManyWaiting,
         unauthenticated, forbidden, rateLimited, unknownAccessToken, authenticationDisabled,
         tokensUnsupported, tooManyTokens, tokenChangeRefused, nodeOverloaded, nodeStopping, nodeStarting,
+        nodeCatchingUp,
         notMember, notOwner, actorMoved, nodeUnavailable, nodeCutOff, nodeStandstill, backupBusy,
         clusterUnavailable, upgradePending, invalidClusterCommand, clusterCommandRefused,
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,

@@ -12,6 +12,7 @@ final class GatewayContext: Sendable {
     let access: AccessGate
     let backups: any BackupSource
     let departure = Departure()
+    let requests: RequestMonitor
 
     init(
         service: any ActorService, cluster: any ClusterAdministration, access: any AccessRegister,
@@ -20,6 +21,7 @@ final class GatewayContext: Sendable {
     ) {
         (self.service, self.cluster, self.configuration) = (service, cluster, configuration)
         (self.logger, self.backups) = (logger, backups)
+        requests = RequestMonitor(service, configuration)
         self.access = AccessGate(configuration.access, access)
     }
 
@@ -42,15 +44,15 @@ final class GatewayContext: Sendable {
             }
             request.identify(caller)
             if scope == .follow, !caller.scopes.contains(.read) {
-                return service.submit(request) { reply($0.map(FollowerView.reply)) }
+                return requests.submit(request) { reply($0.map(FollowerView.reply)) }
             }
             let mayLook =
                 caller.may(.read, at: request.target)
                 && !access.kindDecides(about: caller, for: .read, at: request.target)
             if case .describe = request.operation, mayLook, caller.may(.read, at: nil) {
-                return service.submit(request, reply: LimitHolders.adding(from: service, to: reply))
+                return requests.submit(request, reply: LimitHolders.adding(from: service, to: reply))
             }
-            return service.submit(request, reply: mayLook ? reply : Self.hiding(reply))
+            return requests.submit(request, reply: mayLook ? reply : Self.hiding(reply))
         }
         var entry = AuditTrail.Entry(
             by: try access.caller(pass).name ?? "", from: address(), command: request.operation.traits.name,
@@ -65,7 +67,7 @@ final class GatewayContext: Sendable {
         let asked = entry
         let isImport =
             if case .database(let use) = request.operation { use.command == .replace } else { false }
-        return service.submit(request) { result in
+        return requests.submit(request) { result in
             // Only the last chunk of an import changes anything. The others would flood the audit log.
             if isImport, case .success(.output(let progress)) = result,
                 progress.text.contains("\"remaining\"")
@@ -77,6 +79,12 @@ final class GatewayContext: Sendable {
             trail.add(entry)
             reply(result)
         }
+    }
+
+    /// All metrics of the node.
+    func figures() async -> [NodeFigure] {
+        let certificate = configuration.secure?.certificate.figures ?? []
+        return await service.figures() + requests.figures + backups.figures() + certificate
     }
 
     /// Whoever may make an actor and not look at it hears only that it is there.

@@ -38,15 +38,7 @@ final class BackupRun: Sendable {
 
     init(from node: NodeConnection, to folder: BackupFolder, rate: Double?) async throws {
         (self.folder, self.rate) = (folder, rate)
-        let cluster: ClusterDocument = try node.decode(from: await node.get("/cluster"))
-        guard cluster.member else {
-            nodes = [node]
-            return
-        }
-        let members: NodesDocument = try node.decode(from: await node.get("/cluster/nodes"))
-        nodes = members.nodes.filter { $0.state == "up" }.compactMap { member in
-            NodeLocation(argument: member.clientAddress).map { NodeConnection($0, like: node) }
-        }
+        nodes = try await node.members()
     }
 
     func run() async throws -> Outcome {

@@ -18,7 +18,8 @@ public struct OperatorCommand: AsyncParsableCommand {
             """,
         version: Release.version,
         subcommands: [
-            NewCommand.self, StatusCommand.self, ActorsCommand.self, RunsCommand.self, SchedulesCommand.self,
+            NewCommand.self, StatusCommand.self, BusiestCommand.self, ActorsCommand.self, RunsCommand.self,
+            SchedulesCommand.self,
             QueuesCommand.self, LimitsCommand.self, SQLCommand.self,
             TypesCommand.self, ClusterCommand.self, TokensCommand.self, AuditCommand.self,
             BackupCommand.self, DoctorCommand.self,

@@ -4,6 +4,16 @@ import Foundation
 import NIOHTTP1
 
 extension NodeConnection {
+    /// Connections to the members of the cluster that are up, or only this one for a single node.
+    func members() async throws -> [NodeConnection] {
+        let cluster: ClusterDocument = try decode(from: await get("/cluster"))
+        guard cluster.member else { return [self] }
+        let members: NodesDocument = try decode(from: await get("/cluster/nodes"))
+        return members.nodes.filter { $0.state == "up" }.compactMap { member in
+            NodeLocation(argument: member.clientAddress).map { NodeConnection($0, like: self) }
+        }
+    }
+
     /// Does something with each actor that fits, one after the other; not with those that are gone by then.
     func forEachActor(
         kind: String?, statuses: [String], older: Age? = nil,

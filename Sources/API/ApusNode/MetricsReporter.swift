@@ -1,0 +1,81 @@
+import ClientProtocol
+import CoreMetrics
+import Synchronization
+
+/// Reports a node's metrics to a swift-metrics backend, under the names that `/metrics` uses.
+final class MetricsReporter: Sendable {
+    private struct Series: Hashable {
+        var name: String
+        var labels: [NodeFigure.Label]
+    }
+
+    private struct Polled {
+        var counters: [Series: (counter: FloatingPointCounter, total: Double)] = [:]
+        var gauges: [Series: Gauge] = [:]
+    }
+
+    private let factory: any MetricsFactory
+    private let dimensions: [(String, String)]
+    private let timers = Mutex<[String: [String: CoreMetrics.Timer]]>([:])
+    private let polled = Mutex(Polled())
+
+    /// Returns `nil` if no backend is installed.
+    init?(dimensions: [String: String]) {
+        factory = MetricsSystem.factory
+        guard !(factory is NOOPMetricsHandler) else { return nil }
+        self.dimensions = dimensions.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    /// Records one duration, so that the backend can apply its own buckets.
+    func observe(_ metric: LatencyMetric, label: String, micros: UInt64) {
+        let name = metric.template.name
+        let timer = timers.withLock { timers in
+            if let timer = timers[name]?[label] { return timer }
+            let own = metric.labelName.map { [($0, label)] } ?? []
+            let timer = CoreMetrics.Timer(
+                label: name, dimensions: dimensions + own, preferredDisplayUnit: .seconds, factory: factory)
+            timers[name, default: [:]][label] = timer
+            return timer
+        }
+        timer.recordMicroseconds(micros)
+    }
+
+    /// Reports the counters and gauges now, after each interval, and when the task is cancelled.
+    func poll(
+        every interval: Duration, _ figures: @escaping @Sendable () async -> [NodeFigure]
+    ) -> Task<Void, Never> {
+        Task {
+            repeat {
+                report(await figures())
+            } while (try? await Task.sleep(for: max(interval, .milliseconds(100)))) != nil
+            report(await figures())
+        }
+    }
+
+    private func report(_ figures: [NodeFigure]) {
+        polled.withLock { polled in
+            var previous = exchange(&polled.gauges, with: [:])
+            for figure in figures {
+                let series = Series(name: figure.name, labels: figure.labels)
+                let (name, dimensions) = (figure.name, dimensions + figure.labels.map { ($0.name, $0.value) })
+                switch figure.kind {
+                case .counter:
+                    let (counter, total) =
+                        polled.counters[series]
+                        ?? (FloatingPointCounter(label: name, dimensions: dimensions, factory: factory), 0)
+                    if figure.value > total { counter.increment(by: figure.value - total) }
+                    polled.counters[series] = (counter, max(total, figure.value))
+                case .gauge:
+                    let gauge =
+                        previous.removeValue(forKey: series)
+                        ?? Gauge(label: name, dimensions: dimensions, factory: factory)
+                    gauge.record(figure.value)
+                    polled.gauges[series] = gauge
+                case .histogram: break
+                }
+            }
+            // A series that has disappeared, such as the runs with some status, must not keep its last value.
+            for gauge in previous.values { gauge.destroy() }
+        }
+    }
+}
