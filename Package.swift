@@ -119,7 +119,7 @@ func tests(_ name: String, in folder: String, _ uses: [Target.Dependency] = []) 
 /// Each of these folders in Examples has an actor, its test and a README.
 let examples = [
     "Onboarding", "Order", "Counter", "Worker", "EmailDrip", "Migration", "Auction", "Checkout", "Agent",
-    "OrderProcessor", "Chat", "ChatRoom",
+    "OrderProcessor", "Subscription", "Chat", "ChatRoom",
 ]
 let exampleActors =
     examples.map { "\($0)/\($0).swift" } + [
@@ -501,7 +501,7 @@ let package = Package(
             "NodeTests", in: "API",
             [
                 "RecordedTraces", "StubHTTPServer", "ApusHTTP", metrics, lifecycle, "AccessCore",
-                "ApusTesting", "JWTAuthentication", "StubHTTPServer",
+                "JWTAuthentication",
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
                 "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy",
@@ -519,6 +519,7 @@ let package = Package(
         tests(
             "ProductTests", in: "API",
             [
+                jwtKit,
                 "RecordedTraces", "StubHTTPServer", "ApusHTTP", "JWTAuthentication",
                 "ApusAgents",
                 "ApusClient", "ReplyChannels", "StreamCore",

@@ -13,6 +13,8 @@ public struct ExampleRegistry: Registry {
     public let checkout: Checkout
     public let agent: Agent
     public let orderProcessor: OrderProcessor
+    public let subscription = Subscription(
+        secret: ProcessInfo.processInfo.environment["STRIPE_WEBHOOK_SECRET"] ?? "")
 
     public init() { self.init(services: Services()) }
 

@@ -138,7 +138,7 @@ package struct TrustedIssuers: JWTVerifier {
         let bytesMin = (algorithms.compactMap { Int($0.dropFirst(2)) }.max() ?? 256) / 8
         guard secret.utf8.count >= bytesMin else {
             throw InvalidJWTIssuer(
-                "the JWT secret must have at least \(bytesMin) bytes; generate one with `openssl rand -hex 32`"
+                "the JWT secret must have at least \(bytesMin) bytes; use `openssl rand -hex 32`"
             )
         }
     }

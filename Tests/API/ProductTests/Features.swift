@@ -4,7 +4,8 @@ enum Features {
         Upgrades.self, Actions.self, StreamedReplies.self, Migrations.self, Databases.self, Schedules.self,
         Queues.self, DeadLetters.self, Agents.self,
         IdempotencyKeys.self, Orders.self, Approvals.self,
-        ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Time.self, Hibernation.self,
+        ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Users.self, Time.self,
+        Hibernation.self,
         Expiry.self, Crashes.self, Deployments.self, Streams.self, ActionLimits.self, RunLimits.self,
     ]
 

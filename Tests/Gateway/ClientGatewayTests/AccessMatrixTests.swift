@@ -28,12 +28,19 @@ private final class Register: AccessRegister {
 struct AccessMatrixTests {
     static let operatorToken = "the-token-of-the-operator"
 
-    private static func with(
-        isClosed: Bool = true, rate: Int? = nil,
+    static func with(
+        isClosed: Bool = true, rate: Int? = nil, verifier: FakeVerifier = FakeVerifier(),
         _ body: (RunningGateway, (_ json: String) async throws -> String) async throws -> Void
     ) async throws {
         var configuration = GatewayConfiguration()
         configuration.access.callerRate = rate
+        configuration.access.jwtVerifier = verifier
+        configuration.webhooks = [
+            WebhookRoute(
+                kind: try ActorKind("counter"), name: "hook", queue: "events", scheme: nil,
+                acceptsClients: false
+            ) { _ in nil }
+        ]
         let tool = MCPTool(kind: try ActorKind("counter"), .action("count", isQuery: false))
         configuration.mcp = MCPServer(tools: [tool], version: "1")
         if isClosed { try configuration.access.require(operatorToken: operatorToken) }
@@ -64,16 +71,25 @@ struct AccessMatrixTests {
 
     private static func bearer(_ token: String) -> String { "Authorization: Bearer \(token)" }
 
+    private static let anyScope = Set(AccessScopes.allNames)
+
     /// What is asked, and which scopes open it; none: everybody may.
     static let routes: [(method: String, path: String, body: String?, scopes: Set<String>)] = [
         ("GET", "/healthz", nil, []), ("GET", "/", nil, []), ("POST", "/cluster/admit", "{}", []),
-        ("GET", "/status", nil, ["read", "call", "operate", "cluster"]),
-        ("GET", "/cluster/map", nil, ["read", "call", "operate", "cluster"]),
+        ("POST", "/webhooks/counter/hook", "{}", []), ("GET", "/whoami", nil, anyScope),
+        ("POST", "/actors/counter/a/queues/events", #"{"body":1}"#, ["operate"]),
+        ("POST", "/actors/counter/a/cancel", "{}", ["cancel", "operate"]),
+        ("POST", "/actors/counter/a/actions/apus:cancel", "{}", ["cancel", "operate"]),
+        ("POST", "/actors?command=cancel&kind=counter", "{}", ["operate"]),
+        ("GET", "/api/openapi.json", nil, anyScope), ("GET", "/connect", nil, []),
+        ("POST", "/backup/end", nil, ["cluster"]),
+        ("GET", "/status", nil, anyScope),
+        ("GET", "/cluster/map", nil, anyScope),
         ("GET", "/metrics", nil, ["read", "operate"]), ("GET", "/actors", nil, ["read", "operate"]),
-        ("GET", "/actors/counter/a", nil, ["read", "operate"]),
+        ("GET", "/actors/counter/a", nil, ["follow", "read", "operate"]),
         ("GET", "/actors/counter/a/history", nil, ["read", "operate"]),
         ("GET", "/actors/counter/a/database", nil, ["read", "operate"]),
-        ("GET", "/actors/counter/a/events/@changes", nil, ["read", "operate"]),
+        ("GET", "/actors/counter/a/events/@changes", nil, ["follow", "read", "operate"]),
         ("GET", "/actors/counter/a/events/changed", nil, ["call", "operate"]),
         ("GET", "/v2/actors/counter/a/queues", nil, ["read", "operate"]),
         ("GET", "/v2/actors/counter/a/queues/requests", nil, ["read", "operate"]),
@@ -82,6 +98,7 @@ struct AccessMatrixTests {
         ("POST", "/v2/actors/counter/a/retry", "{}", ["operate"]),
         ("POST", "/v2/actors/counter/a/cancel-message", #"{"queue":"requests","message":1}"#, ["operate"]),
         ("POST", "/v2/actors/counter/a/redeliver", #"{"queue":"requests"}"#, ["operate"]),
+        ("GET", "/v2/actors/counter/a/streams/log", nil, ["call", "operate"]),
         ("PUT", "/actors/counter/a", nil, ["call", "operate"]),
         ("POST", "/actors/counter/a/actions/count", "null", ["call", "operate"]),
         ("GET", "/v2/actors/counter/a/request", nil, ["call", "operate"]),
@@ -106,17 +123,18 @@ struct AccessMatrixTests {
         #"{"jsonrpc":"2.0","id":1,"method":"tools/call","#
         + #""params":{"name":"counter_count","arguments":{"key":"a"}}}"#
 
-    @Test("Each route opens to its scopes, whether the token comes in a header or in the query")
+    @Test("Each route opens to its scopes, with a JWT in a header or a stored token in the query")
     func http() async throws {
         try await Self.with { running, make in
-            for scope in [nil, "read", "call", "operate", "cluster"] as [String?] {
+            for scope in [nil] + AccessScopes.allNames as [String?] {
                 var token = ""
                 if let scope { token = try await make(#"{"may":"\#(scope)"}"#) }
                 for route in Self.routes {
                     let isOpen = route.scopes.isEmpty || scope.map(route.scopes.contains) ?? false
                     let joint = route.path.contains("?") ? "&" : "?"
+                    let jwt = scope.map { $0 == "cluster" ? token : "ann.\($0)." }
                     for (path, headers) in [
-                        (route.path, scope == nil ? [] : [Self.bearer(token)]),
+                        (route.path, jwt.map { [Self.bearer($0)] } ?? []),
                         (route.path + "\(joint)access_token=\(token)", []),
                     ] {
                         let http = try await running.connect()
@@ -131,6 +149,19 @@ struct AccessMatrixTests {
                 }
             }
         }
+    }
+
+    @Test("The matrix has a row for each case of the route enums")
+    func completeness() throws {
+        let file = #filePath.replacing(
+            /Tests\/Gateway\/.*/, with: "Sources/Gateway/ClientGateway/HTTPRoute.swift")
+        let declarations = try String(contentsOfFile: file, encoding: .utf8).split(
+            separator: "struct Refusal")[0]
+        let cases = declarations.matches(of: /\n +case (\w+)/).map(\.1)
+        let covered = try Self.routes.flatMap {
+            "\(try HTTPRoute(method: $0.method, uri: $0.path))".split { !$0.isLetter }
+        }
+        #expect(cases.count > 20 && cases.filter { !covered.contains($0) } == [])
     }
 
     @Test("A read token cannot hide a write behind a duplicate member")
@@ -157,16 +188,18 @@ struct AccessMatrixTests {
             streamed.credit = 1
             let asked: [(ClientFrame, Set<String>)] = [
                 (.request(id: 20, streamed), ["call", "operate"]),
-                (request(1, .get), ["read", "operate"]), (request(2, .history), ["read", "operate"]),
+                (request(1, .get), ["follow", "read", "operate"]),
+                (request(2, .history), ["read", "operate"]),
                 (request(3, .call(action: "count", input: .null)), ["call", "operate"]),
                 (request(4, .call(action: "apus:pause", input: Payload("{}"))), ["operate"]),
+                (request(21, .call(action: "apus:cancel", input: Payload("{}"))), ["cancel", "operate"]),
                 (request(5, .destroy), ["operate"]),
                 (request(6, .create(input: nil, ifAbsent: true)), ["call", "operate"]),
                 (.subscribe(id: 7, address, event: "changed"), ["call", "operate"]),
-                (.subscribe(id: 8, address, event: ClientWire.changes), ["read", "operate"]),
-                (.map(id: 9, after: nil, waitMillis: 0), ["read", "call", "operate", "cluster"]),
+                (.subscribe(id: 8, address, event: ClientWire.changes), ["follow", "read", "operate"]),
+                (.map(id: 9, after: nil, waitMillis: 0), Self.anyScope),
             ]
-            for scope in [nil, "read", "call", "operate", "cluster"] as [String?] {
+            for scope in [nil] + AccessScopes.allNames as [String?] {
                 var token: String?
                 if let scope { token = try await make(#"{"may":["\#(scope)"]}"#) }
                 let socket = try await RawWebSocket(running, greets: false)
@@ -234,6 +267,9 @@ struct AccessMatrixTests {
         try await Self.with { running, make in
             let (http, token) = (try await running.connect(), try await make(#"{"may":"cluster"}"#))
             #expect(try await http.ask("GET", "/cluster").body == #"{"member":false}"#)
+            #expect(try await http.ask("GET", "/healthz").body == #"{"status":"ok"}"#)
+            #expect(
+                try await http.ask("GET", "/healthz", headers: [Self.bearer(token)]).body.contains("kinds"))
             let whole = try await http.ask("GET", "/cluster", headers: [Self.bearer(token)]).body
             #expect(whole == #"{"member":false,"node":1}"#)
         }

@@ -118,7 +118,7 @@ private final class EchoingAdministration: ClusterAdministration {
             #expect(try await http.ask("GET", "/healthz").body.contains(#""code":"starting""#))
             let actors = FakeActorService()
             service.begin(actors)
-            #expect(try await http.ask("GET", "/healthz").body == #"{"status":"ok"}"#)
+            #expect(try await http.ask("GET", "/healthz").body.hasPrefix(#"{"status":"ok""#))
             #expect(try await http.ask("POST", requests[5].1, "1").body == #"{"output":1}"#)
             #expect(service.kinds == actors.kinds && actors.executions == 1)
         }

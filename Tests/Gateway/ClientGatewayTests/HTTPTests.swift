@@ -26,7 +26,7 @@ import Testing
             let gone = try await http.ask("GET", "/actors/counter/a")
             #expect(gone.status == 404)
             let healthy = try await http.ask("GET", "/healthz")
-            #expect(healthy.status == 200 && healthy.body == #"{"status":"ok"}"#)
+            #expect(healthy.status == 200 && healthy.body.hasPrefix(#"{"status":"ok""#))
             let status = try await http.ask("GET", "/status")
             #expect(status.status == 200 && status.headers["content-type"] == "application/json")
         }
@@ -194,7 +194,7 @@ import Testing
             for number in 1...50 { #expect(try await http.takeAnswer().body == "{\"output\":\(number)}") }
             let old = try await running.connect()
             try await old.send("GET /healthz HTTP/1.0\r\n\r\n")
-            #expect(await old.takeAll().hasSuffix(#"{"status":"ok"}"#))
+            #expect(await old.takeAll().hasSuffix(#""kinds":["counter"]}"#))
         }
     }
 }

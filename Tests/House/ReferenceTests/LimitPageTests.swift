@@ -170,6 +170,9 @@ struct LimitPageTests {
             Limit("Access tokens", AccessBook.grantsMax),
             Limit("Token name", bytes: AccessGrant.nameBytesMax),
             Limit("Kinds or key patterns per token", AccessGrant.limitsMax),
+            Limit("JWT", bytes: VerifiedJWT.bytesMax),
+            Limit("JWT subject", bytes: VerifiedJWT.subjectBytesMax),
+            Limit("Days until a JWT expires", Int(VerifiedJWT.lifetimeMax.components.seconds / 86_400)),
             Limit("Minimum characters in the operator token", AccessToken.charactersMin),
         ]
     }

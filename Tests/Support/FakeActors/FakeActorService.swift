@@ -253,7 +253,7 @@ public final class FakeActorService: ActorService {
         note(.unsubscribed(subscription))
     }
 
-    public func status() async -> Payload { Payload("{\"status\":\"ok\"}") }
+    public func status() async -> Payload { Payload(#"{"status":"ok","kinds":["counter"]}"#) }
 
     public func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         if let kind, kind != "counter" { throw .kindNotFound(kind, known: kinds) }

@@ -4,7 +4,7 @@ import ClientProtocol
 ///
 /// It lists the allowed members, so a member that is added to descriptions later stays hidden.
 enum FollowerView {
-    private static let actorMembers = ["kind", "key", "createdAt", "state"]
+    private static let actorMembers = ["kind", "key", "createdAt", "awake", "state"]
     private static let runMembers = ["status", "since", "startedAt", "waitingFor", "output", "failure"]
 
     /// The reply to `describe`.

@@ -1,3 +1,4 @@
+import AccessCore
 import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
@@ -18,6 +19,8 @@ struct TokensCommand: AsyncParsableCommand {
                   call      call actions, send messages and subscribe to events
                   operate   read and call, plus manage runs, modify databases and delete actors
                   cluster   view and change the cluster and its tokens
+                  follow    view only an actor's state and the status of its run
+                  cancel    cancel runs
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -25,10 +28,10 @@ struct TokensCommand: AsyncParsableCommand {
         @Option(
             help: ArgumentHelp(
                 """
-                The token's scopes: read, call, operate or cluster. Separate several with commas, or \
-                repeat the option.
+                The token's scopes: read, call, operate, cluster, follow or cancel. Separate several \
+                with commas, or repeat the option.
                 """,
-                valueName: "scopes"), completion: .list(["read", "call", "operate", "cluster"]))
+                valueName: "scopes"), completion: .list(AccessScopes.allNames))
         var may: [String]
 
         @Option(help: "A name that identifies the token in lists and in the audit log.")
@@ -85,7 +88,10 @@ struct TokensCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            struct Page: Decodable, Sendable { var tokens: [TokenDocument] }
+            struct Page: Decodable, Sendable {
+                var tokens: [TokenDocument]
+                var revocations: [TokenDocument]?
+            }
             try await common.perform { node in
                 let bytes = try await node.get("/access")
                 if common.json { return Console.print(json: bytes) }
@@ -97,6 +103,9 @@ struct TokensCommand: AsyncParsableCommand {
                 for token in page.tokens { table.add(token.cells) }
                 Console.print(
                     table.isEmpty ? ["no tokens other than the operator token"] : table.lines(.automatic))
+                for entry in page.revocations ?? [] {
+                    Console.print("revoked JWTs: \(entry.name) (entry \(entry.id))")
+                }
             }
         }
     }
@@ -106,7 +115,7 @@ struct TokensCommand: AsyncParsableCommand {
 
         @OptionGroup var common: CommonOptions
 
-        @Argument(help: "The token's ID or name.")
+        @Argument(help: "The token's ID or name, or jwt:SUBJECT for all JWTs issued until now for a user.")
         var token: String
 
         func run() async throws {

@@ -1,4 +1,7 @@
 import Apus
+import ClientGateway
+import ClientProtocol
+import NIOHTTP1
 
 /// Messages to a worker, from clients and from other actors. The worker calls a service for each message.
 struct Queues: Feature {
@@ -8,6 +11,8 @@ struct Queues: Feature {
         case sendDelayed(Int, seconds: Int)
         /// `key` is an index into `IdempotencyKeys.keys`.
         case sendDeduplicated(Int, key: Int)
+        /// A provider's event, which may be a redelivery.
+        case sendByWebhook(Int, event: Int)
         case sendFromActor(Int, to: String)
         /// A job that sleeps before it calls the service.
         case sendSleeping(Int, seconds: Int)
@@ -29,7 +34,7 @@ struct Queues: Feature {
         return dice.pick([
             .send(id), .send(id), .send(id), .sendWithPriority(id), .sendDelayed(id, seconds: seconds),
             .sendFromActor(id, to: ""), .sendSleeping(id, seconds: seconds),
-            .sendDeduplicated(id, key: seconds % 3),
+            .sendDeduplicated(id, key: seconds % 3), .sendByWebhook(id, event: seconds % 3),
         ])
     }
 
@@ -48,6 +53,13 @@ struct Queues: Feature {
                 try await actor.enqueue("jobs", Call(Self.self, operation).json, options: options)
                 return
             }
+        case .sendByWebhook(let id, let event):
+            guard usedKeys != nil, !actor.hasEnded, !actor.isParked else { return }
+            try await Self.postEvent(event, Call(Self.self, operation), to: actor)
+            guard usedKeys?.insert(-1 - event).inserted == true else { return }
+            sent.insert(id)
+            required[id] = due
+            return
         case .sendFromActor(let id, _):
             guard !actor.hasEnded, !actor.isParked else { return }
             let call = try Call(Self.self, .sendFromActor(id, to: actor.key))
@@ -63,6 +75,16 @@ struct Queues: Feature {
         sent.insert(operation.id)
         // A parked actor hides whether its run has ended.
         if !actor.isParked || !mayHaveEnded { required[operation.id] = due }
+    }
+
+    private static func postEvent(_ event: Int, _ call: Call, to actor: TestActor) async throws {
+        let (body, scheme) = (
+            try call.json, SignatureScheme(.header(name: "Signature", prefix: ""), secrets: ["secret"])
+        )
+        let response = try await actor.world.send(
+            .POST, "/webhooks/subject/jobs?key=\(actor.key)&event=\(event)", body, token: "none",
+            headers: scheme.headers(signing: Array(body.utf8), now: 0).map { ($0.name, $0.value) })
+        try verify(response.isSuccess, "a signed event is accepted", "\(response)")
     }
 
     func check(_ actor: TestActor) async throws {
@@ -132,8 +154,20 @@ extension Queues.Operation {
     fileprivate var id: Int {
         switch self {
         case .send(let id), .sendWithPriority(let id), .sendDelayed(let id, _), .sendFromActor(let id, _),
-            .sendSleeping(let id, _), .sendDeduplicated(let id, _):
+            .sendSleeping(let id, _), .sendDeduplicated(let id, _), .sendByWebhook(let id, _):
             id
+        }
+    }
+}
+
+extension Webhook<Subject> {
+    static var jobs: Self {
+        Webhook(
+            "jobs", to: \.jobs, signature: .hmacSHA256(header: "Signature", secrets: ["secret"]),
+            acceptsClients: true
+        ) {
+            WebhookMessage(
+                try $0.decode(Call.self), key: [$0.query("key") ?? ""], eventID: $0.query("event") ?? "")
         }
     }
 }

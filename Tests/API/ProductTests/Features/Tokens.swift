@@ -2,13 +2,16 @@ import NIOHTTP1
 
 /// Access tokens, which must survive restarts and restores.
 struct Tokens: Feature {
-    enum Operation: Codable { case create, revokeOldest }
+    enum Operation: Codable, Equatable { case create, revokeOldest, revokeUser(Int) }
 
     private var valid: [(id: String, secret: String)] = []
+    private var revokedJWT: String?
 
     static var targets: [String] { [ActorKeys.deployment] }
 
-    static func randomOperation(_ dice: inout Dice) -> Operation { dice.oneIn(3) ? .revokeOldest : .create }
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        dice.pick([.create, .create, .revokeOldest, .revokeUser(dice.id())])
+    }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         if operation == .create, valid.count < 2 {
@@ -16,10 +19,19 @@ struct Tokens: Feature {
         } else if operation == .revokeOldest, !valid.isEmpty {
             let response = try await actor.world.send(.DELETE, "/access/\(valid.removeFirst().id)")
             try verify(response.isSuccess, "a token can be revoked", "\(response)")
+        } else if case .revokeUser(let user) = operation {
+            let response = try await actor.world.send(.DELETE, "/access/jwt:user-\(user)")
+            try verify(response.isSuccess, "a user's JWTs can be revoked", "\(response)")
+            revokedJWT = try await Users.token(for: user)
         }
     }
 
     func check(_ actor: TestActor) async throws {
+        let deadline = ContinuousClock.now + Deployment.timeout
+        // The revocation reaches each node with the partition map.
+        while let revokedJWT, try await actor.world.get("/whoami", token: revokedJWT).status != 401 {
+            try verify(.now < deadline, "a revoked JWT stays revoked", "")
+        }
         guard let token = valid.first else { return }
         let response = try await actor.world.get(actor.world.actor("absent").path, token: token.secret)
         try verify(response.status == 404, "an acknowledged token stays valid", "\(response)")

@@ -5,6 +5,7 @@ import ClientGateway
 import ClientProtocol
 import ClusterMembership
 import Foundation
+import JWTAuthentication
 import Logging
 import MeshProtocol
 import MeshTransport
@@ -132,6 +133,9 @@ final class Deployment {
         let logger =
             ProcessInfo.processInfo.environment["APUS_PRODUCT_LOG"] == nil
             ? Logger(label: "node") { _ in SwiftLogNoOpLogHandler() } : Logger(label: "node \(slot.port)")
+        configuration.gateway.access.jwtVerifier = try await TrustedIssuers([Users.issuer], logger: logger) {
+            _ in []
+        }
         let report: @Sendable (String) -> Void = { [failures] text in
             failures.first.withLock { $0 = $0 ?? text }
         }

@@ -60,6 +60,8 @@ struct Subject: DurableActor {
         return initial + [SQL](repeating: Migrations.addition, count: addedMigrations)
     }
 
+    var webhooks: [Webhook<Self>] { [.jobs] }
+
     func onWake(_ turn: inout Turn<Self>) throws {
         for feature in Features.all { try feature.wake(&turn) }
     }

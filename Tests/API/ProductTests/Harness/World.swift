@@ -95,10 +95,10 @@ final class World {
     /// Sends a request with an idempotency key, and retries it after a node failure.
     func send(
         _ method: HTTPMethod, _ path: String, _ body: String = "", idempotencyKey: String? = nil,
-        token: String = Deployment.operatorToken
+        token: String = Deployment.operatorToken, headers: [(String, String)] = []
     ) async throws -> Response {
-        let headers = [("Idempotency-Key", idempotencyKey ?? UUID().uuidString)]
-        if path.hasPrefix("/actors/") || path.hasPrefix("/v2/") || path == "/mcp",
+        let headers = headers + [("Idempotency-Key", idempotencyKey ?? UUID().uuidString)]
+        if ["/actors/", "/v2/", "/mcp", "/webhooks/"].contains(where: path.hasPrefix),
             let delay = crashDelay.take()
         {
             let caller = nextCaller(token)

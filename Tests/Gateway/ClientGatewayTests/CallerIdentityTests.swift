@@ -1,0 +1,205 @@
+import AccessCore
+import ApusIdentifiers
+import ClientGateway
+import ClientProtocol
+import FakeActors
+import Logging
+import Synchronization
+import Testing
+import TimeAndChance
+
+/// Accepts `SUBJECT.SCOPES.NOTE`, where `+` separates the scopes and the note selects a special behavior.
+final class FakeVerifier: JWTVerifier {
+    let verifications = Mutex(0)
+    let hasNewKey = Mutex(false)
+    let isKeyWithdrawn = Mutex(false)
+
+    func verify(_ token: String, now: Timestamp) throws(ActorError) -> VerifiedJWT {
+        verifications.withLock { $0 += 1 }
+        let parts = token.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
+        guard parts[2] != "forged", !lacksKey(for: token) else {
+            throw ActorError(.unauthenticated, "forged")
+        }
+        let names = parts[1].split(separator: "+").map(String.init)
+        let grant = AccessGrant(
+            digest: [], name: "jwt:" + parts[0],
+            scopes: AccessScopes(names.compactMap(AccessScopes.init(name:))),
+            createdAt: now, expiresAt: now + (parts[2] == "brief" ? .milliseconds(300) : .seconds(3_600)))
+        let json = #"{"jti":"\#(parts[2])","admin":\#(parts[2] == "admin")}"#
+        return VerifiedJWT(
+            grant: grant, claims: Claims(subject: parts[0], json: json), operations: nil, key: 1)
+    }
+
+    func trusts(key: UInt64) -> Bool { !isKeyWithdrawn.withLock { $0 } }
+    func lacksKey(for token: String) -> Bool { token.hasSuffix(".newKey") && !hasNewKey.withLock { $0 } }
+
+    func reloadKeys(for token: String, completion: @escaping @Sendable () -> Void) {
+        Task {
+            hasNewKey.withLock { $0 = true }
+            completion()
+        }
+    }
+}
+
+@Suite("Callers with JWTs, and the end of a token", .timeLimit(.minutes(2)))
+struct CallerIdentityTests {
+    private static let call = ClientFrame.request(
+        id: 1, RequestFrame(target: counter("a"), operation: .call(action: "count", input: .null)))
+    private let verifier = FakeVerifier()
+
+    private func with(_ body: (RunningGateway) async throws -> Void) async throws {
+        try await AccessMatrixTests.with(verifier: verifier) { running, _ in try await body(running) }
+    }
+
+    private func ask(
+        _ running: RunningGateway, _ token: String, _ method: String = "PUT",
+        _ path: String = "/actors/counter/a",
+        _ body: String? = nil
+    ) async throws -> RawAnswer {
+        try await running.connect().ask(method, path, body, headers: ["Authorization: Bearer \(token)"])
+    }
+
+    private func socket(_ running: RunningGateway, _ token: String) async throws -> RawWebSocket {
+        let socket = try await RawWebSocket(running, greets: false)
+        let session = SessionID(high: 1, low: .random(in: 1 ... .max))
+        try await socket.send(.hello(version: 2, session: session, token: token), Self.call)
+        _ = try await socket.takeText()
+        return socket
+    }
+
+    @Test func aTokenIsVerifiedOnceForAllRequestsAndConnections() async throws {
+        try await with { (running) async throws in
+            for _ in 0..<5 {
+                #expect(try await ask(running, "ann.call.").status < 300)
+                #expect(try await socket(running, "ann.call.").takeText().contains("output"))
+            }
+            #expect(verifier.verifications.withLock { $0 } == 1)
+            #expect(running.service.requests.allSatisfy { $0.context?.subject == "ann" })
+            let forged = try await socket(running, "ann.call.forged")
+            try await forged.send(Self.call)
+            for _ in 0..<2 { #expect(try await forged.takeText().contains("unauthenticated")) }
+            #expect(verifier.verifications.withLock { $0 } == 2)
+        }
+    }
+
+    @Test func aRequestWaitsForAnUnknownKey() async throws {
+        try await with { (running) async throws in
+            let large = "\"" + String(repeating: "x", count: 100 << 10) + "\""
+            #expect(
+                try await ask(running, "ann.call.newKey", "POST", "/actors/counter/a/actions/echo", large)
+                    .status == 200)
+            verifier.hasNewKey.withLock { $0 = false }
+            let open = try await socket(running, "bob.call.")
+            #expect(try await open.takeText().contains("output"))
+            try await open.send(.renewToken(id: 0, token: "bob.call.newKey"))
+            #expect(try await open.takeText().contains("expiresInMs"))
+            verifier.hasNewKey.withLock { $0 = false }
+            #expect(try await socket(running, "cy.call.newKey").takeText().contains("output"))
+        }
+    }
+
+    @Test func aRenewalMustKeepTheSubjectAndTheClaims() async throws {
+        try await with { (running) async throws in
+            let open = try await socket(running, "ann.call.admin")
+            _ = try await open.takeText()
+            for token in ["ann.call.demoted", "bob.call.admin", "ann.read.admin"] {
+                try await open.send(.renewToken(id: 0, token: token))
+                #expect(try await open.takeText().contains("forbidden"), "\(token)")
+            }
+        }
+    }
+
+    enum Ending: CaseIterable { case storedTokenRevoked, subjectRevoked, keyWithdrawn }
+
+    @Test(arguments: Ending.allCases)
+    func everythingThatATokenHasOpenEndsWithIt(ending: Ending) async throws {
+        try await AccessMatrixTests.with(verifier: verifier) { running, make in
+            let token =
+                ending == .storedTokenRevoked ? try await make(#"{"may":"call","name":"ann"}"#) : "ann.call."
+            let headers = "HTTP/1.1\r\nhost: t\r\ncontent-length: 0\r\nauthorization: Bearer \(token)\r\n\r\n"
+            let (waiting, listening) = (try await running.connect(), try await running.connect())
+            try await waiting.send("POST /actors/counter/a/await " + headers)
+            try await listening.send("GET /actors/counter/a/events/changed " + headers)
+            let idle = try await socket(running, token)
+            _ = try await idle.takeText()
+            await running.service.waitForRequests(2)
+            await running.service.waitForSubscriptions(1)
+            let other = try await make(#"{"may":"call"}"#)
+            switch ending {
+            case .storedTokenRevoked:
+                _ = try await ask(running, AccessMatrixTests.operatorToken, "DELETE", "/access/ann")
+            case .subjectRevoked:
+                _ = try await ask(running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
+            case .keyWithdrawn: verifier.isKeyWithdrawn.withLock { $0 = true }
+            }
+            #expect(try await waiting.takeAnswer().status == 401)
+            #expect(try await idle.takeClose().code == 1008)
+            while try await listening.takeLine() != "0" {}
+            #expect(try await ask(running, token).status == 401)
+            #expect(try await ask(running, other).status < 300)
+        }
+    }
+
+    @Test func aWaitingRequestEndsWhenItsTokenExpires() async throws {
+        try await with { (running) async throws in
+            #expect(try await ask(running, "ann.call.brief", "POST", "/actors/counter/a/await").status == 401)
+        }
+    }
+
+    @Test func aRevocationSparesOtherSubjectsAndLaterTokens() async throws {
+        try await with { (running) async throws in
+            for token in ["ann.call.first", "bob.call."] {
+                #expect(try await ask(running, token).status < 300)
+            }
+            _ = try await ask(running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
+            #expect(try await ask(running, "ann.call.first").status == 401)
+            for token in ["ann.call.second", "bob.call."] {
+                #expect(try await ask(running, token).status < 300)
+            }
+            // The stored revocation is not a token, whatever text is presented.
+            for token in ["ann", "jwt:ann"] {
+                #expect(try await ask(running, token, "GET", "/status").status == 401)
+            }
+            let list = try await ask(running, AccessMatrixTests.operatorToken, "GET", "/access").body
+            #expect(list.hasPrefix(#"{"tokens":[],"revocations":[{"#) && list.contains("jwt:ann"))
+        }
+    }
+
+    @Test func aCommandIsRecordedUnderTheAuthenticatedName() async throws {
+        try await with { (running) async throws in
+            _ = try await ask(running, "ann.call.")
+            let answer = try await ask(
+                running, "ann.cancel.", "POST", "/actors/counter/a/cancel", #"{"by":"the boss"}"#)
+            #expect(answer.body.contains("jwt:ann has given the command cancel"))
+            let audit = try await ask(running, AccessMatrixTests.operatorToken, "GET", "/audit").body
+            #expect(audit.contains(#""by":"jwt:ann""#) && !audit.contains("the boss"))
+        }
+    }
+
+    @Test func aFollowerReceivesOnlyTheStateAndTheStatusOfTheRun() async throws {
+        try await with { (running) async throws in
+            let actor = #"{"state":1,"input":"private","run":{"status":"waiting","steering":["private"]}}"#
+            let sockets = [try await socket(running, "ann.follow."), try await socket(running, "bob.read.")]
+            for socket in sockets {
+                try await socket.send(.subscribe(id: 2, counter("a"), event: ClientWire.changes))
+                for _ in 0..<2 { _ = try await socket.takeText() }
+            }
+            let changes = Payload(#"{"actor":\#(actor),"entries":["private"],"at":"1"}"#)
+            running.service.broadcast(ClientWire.changes, of: counter("a"), changes)
+            let followed = try await sockets[0].takeText()
+            #expect(
+                followed.contains(#""actor":{"state":1,"run":{"status":"waiting"}},"entries":[]"#),
+                "\(followed)")
+            #expect(try await sockets[1].takeText().contains(changes.text))
+        }
+    }
+
+    @Test func whoamiDescribesTheCaller() async throws {
+        try await with { (running) async throws in
+            let body = try await ask(running, "ann.call+follow.", "GET", "/whoami").body
+            #expect(
+                body.hasPrefix(
+                    #"{"authentication":true,"name":"jwt:ann","subject":"ann","may":["call","follow"]"#))
+        }
+    }
+}

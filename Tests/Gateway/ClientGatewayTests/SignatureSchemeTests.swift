@@ -1,0 +1,89 @@
+import ClientGateway
+import ClientProtocol
+import Testing
+
+/// The signatures were computed with the Python packages stripe 17.2.0 and standardwebhooks 1.4.2, and with
+/// Python's hmac module.
+@Suite("Webhook signatures") struct SignatureSchemeTests {
+    struct Sample: CustomTestStringConvertible {
+        var format: SignatureScheme.Format
+        var secret: String
+        var headers: [String: String]
+        var hasTimestamp = true
+        var testDescription: String { headers.keys.sorted()[0] }
+
+        func code(secrets: [String]? = nil, body: String = body, now: UInt64 = time) -> String? {
+            let request = RawRequest(
+                method: "POST", target: "/", headers: headers.map { RawHeader($0, $1) },
+                body: Array(body.utf8))
+            do { try SignatureScheme(format, secrets: secrets ?? [secret]).verify(request, now: now) } catch {
+                return error.code
+            }
+            return nil
+        }
+    }
+
+    private static let body = "{\"id\": \"evt_1\",\n \"name\": \"Zoë\"}"
+    private static let time: UInt64 = 1_700_000_000
+    private static let stripe = "4a73d806d27018904cb4d405c99437f111d97c4bdf0a0bdca606c016a1481e75"
+
+    static let samples =
+        [
+            Sample(
+                format: .stripe, secret: "whsec_test",
+                headers: ["stripe-signature": "t=\(time),v1=00,v1=\(stripe),v0=00"]),
+            Sample(
+                format: .header(name: "X-Hub-Signature-256", prefix: "sha256="), secret: "secret",
+                headers: [
+                    "x-hub-signature-256":
+                        "sha256=791010dfe1d34277da8556d098f01e7b8ed834743aca6a1519e443dd4f324ec6"
+                ],
+                hasTimestamp: false),
+            Sample(
+                format: .header(name: "X-Hmac", prefix: ""), secret: "secret",
+                headers: ["X-HMAC": "eRAQ3+HTQnfahVbQmPAee47YNHQ6ymoVGeRD3U8yTsY="], hasTimestamp: false),
+        ]
+        + ["webhook", "svix"].map { prefix in
+            Sample(
+                format: .standardWebhooks, secret: "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+                headers: [
+                    "\(prefix)-id": "msg_1", "\(prefix)-timestamp": "\(time)",
+                    "\(prefix)-signature": "v1,AAAA v1,j+++dSJZmQR22UxCjiWB+LpVAjoW7nqxjsF0YCBQuyI=",
+                ])
+        }
+
+    @Test(arguments: samples) func onlyTheSignedBodyWithAKnownSecretIsAccepted(sample: Sample) {
+        #expect(sample.code() == nil)
+        #expect(sample.code(secrets: ["b3RoZXI=", sample.secret + "\n"]) == nil)
+        #expect(sample.code(secrets: ["b3RoZXI="]) == "invalid_signature")
+        #expect(sample.code(body: Self.body + " ") == "invalid_signature")
+        #expect(sample.code(secrets: ["", " "]) == "unconfigured")
+        for name in sample.headers.keys {
+            for value in [nil, "", "t=,v1=", "v1,"] {
+                var broken = sample
+                broken.headers[name] = value
+                #expect(broken.code() == "invalid_signature")
+            }
+        }
+    }
+
+    @Test(arguments: samples.filter(\.hasTimestamp)) func aRequestCannotBeReplayedLater(sample: Sample) {
+        #expect(sample.code(now: Self.time + 300) == nil)
+        #expect(sample.code(now: Self.time + 301) == "invalid_signature")
+        #expect(sample.code(now: Self.time - 301) == "invalid_signature")
+    }
+
+    @Test func stripesUnsignedSchemeIsIgnored() {
+        var sample = Self.samples[0]
+        sample.headers["stripe-signature"] = "t=\(Self.time),v0=\(Self.stripe)"
+        #expect(sample.code() == "invalid_signature")
+    }
+
+    @Test(arguments: samples) func generatedHeadersAreAccepted(sample: Sample) {
+        let scheme = SignatureScheme(sample.format, secrets: [sample.secret])
+        let headers = scheme.headers(signing: Array(Self.body.utf8), now: Self.time)
+        var signed = sample
+        signed.headers = Dictionary(uniqueKeysWithValues: headers.map { ($0.name, $0.value) })
+        #expect(signed.code() == nil)
+    }
+}
