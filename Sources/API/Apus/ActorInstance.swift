@@ -1,5 +1,6 @@
 import AccessCore
 import ApusIdentifiers
+import ByteCoding
 import ClientProtocol
 import ConnectionCore
 import DeclaredTypes
@@ -69,6 +70,9 @@ package protocol ActorKindDefinition: Sendable {
         connections: (any ConnectionSource)?
     ) -> any ActorInstance
     var migrations: [SQL] { get }
+    var attributeSchema: AttributeSchema { get }
+    /// Decodes a stored state and returns its encoded `AttributeRecord`; nil if the kind has no attributes.
+    func attributes(ofState state: [UInt8]?) throws -> [UInt8]?
     /// Whether the kind declares `onCancel`.
     var handlesCancellation: Bool { get }
     /// nil if the kind does not implement `onConnect`.
@@ -110,6 +114,7 @@ package enum RegistryReader {
             let kind = kind(definition, named: label)
             guard returnsNothingOrCodable(definition) else { throw RunOutputUnfit(kind: label) }
             try checkDeadLetters(of: kind)
+            try InvalidSearchAttributes.check(kind)
             try kind.retention.validate(kind: label)
             try AuthorizeUnfit.check(definition, kind: label)
             if let event = kind.events.first(where: { $0.hasPrefix("@") }) {
@@ -184,6 +189,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let retention: RetentionPolicy
     let shortestRetention: Duration?
     let migrations: [SQL]
+    let attributeTable = AttributeTable<Definition>()
     let stateLayout = ValueLayout.of(Definition.State.self)
     let performers: [String: Performer]
     let asyncPerformers: [String: AsyncPerformer]
@@ -265,6 +271,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
             + UncalledMethods.sentences(about: Definition.self, name) + onRequestSlips + authorizeSlips
             + connectionSlips + empty(Definition.Actions.self, "Actions")
             + empty(Definition.Queues.self, "Queues") + empty(Definition.Events.self, "Events")
+            + empty(Definition.SearchAttributes.self, "SearchAttributes")
     }
 
     func validate(input: [UInt8]) throws(ActorError) {
@@ -375,7 +382,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     /// Whether the kind has no state, and storage says the same. An actor that keeps everything in its
     /// database then wakes without a decoder and an encoder.
-    private static func isNoState(_ encoded: [UInt8]) -> Bool {
+    static func isNoState(_ encoded: [UInt8]) -> Bool {
         Definition.State.self == NoState.self && encoded.elementsEqual("{}".utf8)
     }
 
@@ -445,6 +452,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         }
         // The state of an actor that ends is kept nowhere, so it need not be fit for that.
         if !effects.destroys { effects.state = try keep(turn.state, after: before) }
+        if effects.state != nil { effects.attributes = kind.attributeTable.record(of: turn.state) }
         if turn.scheduleNumber != before.scheduleNumber {
             let number = turn.scheduleNumber
             live.withLock { $0.scheduleNumber = number }

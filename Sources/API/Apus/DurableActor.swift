@@ -27,6 +27,8 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     associatedtype Actions: Declarations = NoDeclarations
     associatedtype Queues: Declarations = NoDeclarations
     associatedtype Events: Declarations = NoDeclarations
+    /// The indexed values by which clients and operators can find actors of this kind.
+    associatedtype SearchAttributes: Declarations = NoDeclarations
     /// The result of `run`: nothing, or a `Codable` value of up to 256 KiB of JSON.
     associatedtype RunOutput = NoOutput
     /// The result of `authorize`: a `Bool`, or nothing if the method rejects requests by throwing.
@@ -182,6 +184,8 @@ extension DurableActor {
     >
     /// A named, read-only entry point that sees the actor's latest state.
     public typealias Query<Output: Codable & Sendable> = ActorQuery<Self, Output>
+    /// An indexed value that is derived from the state. Declare it in `SearchAttributes`.
+    public typealias SearchAttribute = ActorSearchAttribute<Self>
     /// A query that takes an input.
     public typealias QueryWithInput<Input: Codable & Sendable, Output: Codable & Sendable> =
         ActorQueryWithInput<

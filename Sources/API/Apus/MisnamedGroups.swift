@@ -7,13 +7,14 @@ enum MisnamedGroups {
         "Actions": ["Action", "actions", "Query", "Queries"],
         "Queues": ["Queue", "queues", "Message", "Messages"],
         "Events": ["Event", "events"],
+        "SearchAttributes": ["SearchAttribute", "Attributes", "Indexes"],
     ]
 
     /// A sentence for each such group, with what to write.
     static func sentences<Definition: DurableActor>(about type: Definition.Type, _ kind: String) -> [String] {
         let groups: [(String, any Declarations.Type)] = [
             ("Actions", Definition.Actions.self), ("Queues", Definition.Queues.self),
-            ("Events", Definition.Events.self),
+            ("Events", Definition.Events.self), ("SearchAttributes", Definition.SearchAttributes.self),
         ]
         return groups.filter { $0.1 == NoDeclarations.self }.flatMap { expected, _ in
             (names[expected] ?? []).filter { nested($0, in: type) is any Declarations.Type }.map {

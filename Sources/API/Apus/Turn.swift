@@ -189,6 +189,8 @@ package struct OutgoingMessage: Sendable {
 package struct TurnEffects: Sendable {
     /// The new state, if it changed.
     package var state: [UInt8]?
+    /// The encoded `AttributeRecord` of the new state, if the kind has search attributes.
+    package var attributes: [UInt8]?
     package var broadcasts: [(event: String, payload: [UInt8])] = []
     package var messages: [OutgoingMessage] = []
     package var posts: [OutgoingPost] = []

@@ -17,14 +17,14 @@ enum ActorDescription {
             run: actor.run.record, parking: actor.parking, queues: actor.parts.queues.mailbox.counts,
             undelivered: actor.parts.outbox.undelivered(actor), schedules: actor.parts.schedules.book,
             isAwake: !actor.isParked,
-            next: actor.run.nextEvent,
+            next: actor.run.nextEvent, attributes: actor.parts.attributes.record,
             retention: RetentionStatus(isKept: (try? actor.parts.retention.isKept(actor)) == true))
     }
 
     /// - Parameter parking: why this node does not run the actor's code, if its record does not say so.
     static func of(
         _ stored: StoredActor, messages: [StoredItem], undelivered: [StoredItem], _ schedules: ScheduleBook,
-        parking: Parking? = nil, retention: RetentionStatus = RetentionStatus()
+        parking: Parking? = nil, attributes: [UInt8]? = nil, retention: RetentionStatus = RetentionStatus()
     ) throws -> Payload {
         var counts: [String: Int] = [:]
         for item in messages { counts[try QueuedMessage.decode(item.body).queue, default: 0] += 1 }
@@ -36,13 +36,15 @@ enum ActorDescription {
             run: run, parking: run?.parking ?? parking,
             queues: counts.map { ($0.key, $0.value) }.sorted { $0.0 < $1.0 }, undelivered: lost,
             schedules: schedules, isAwake: false, next: stored.nextWake(besides: schedules),
+            attributes: attributes.flatMap { try? AttributeRecord.decode($0) },
             retention: retention)
     }
 
     private static func describe(
         _ address: ActorAddress, createdAt: UInt64, state: [UInt8], input: [UInt8]?, run: RunRecord?,
         parking: Parking?, queues: [(queue: String, count: Int)], undelivered: UndeliveredMessages,
-        schedules: ScheduleBook, isAwake: Bool, next: UInt64?, retention: RetentionStatus
+        schedules: ScheduleBook, isAwake: Bool, next: UInt64?, attributes: AttributeRecord?,
+        retention: RetentionStatus
     ) -> Payload {
         var json = JSONText()
         json.object { json in
@@ -52,6 +54,7 @@ enum ActorDescription {
             retention.write(&json)
             json.member("state") { $0.value(state.isEmpty ? Array("null".utf8) : state) }
             if let input { json.member("input") { $0.value(input) } }
+            if let attributes { json.member("attributes") { $0.attributes(attributes) } }
             if let run { json.member("run") { write(run, parking, next: next, &$0) } }
             if let links = run?.links { write(links, &json) }
             json.member("queues") { json in

@@ -15,7 +15,8 @@ extension ActorHost {
         var after = after
         while true {
             let (page, hasMore) = try await addresses(kind: kind, after: after, limit: limit)
-            let (texts, isCut) = try await describe(page)
+            let described = try await describe(page)
+            let (texts, isCut) = (described.compactMap { $0?.bytes }, described.count < page.count)
             // Where nothing of a page is left there is no address from which a caller could go on.
             if texts.isEmpty, hasMore, let last = page.last {
                 after = last
@@ -49,40 +50,29 @@ extension ActorHost {
         return (Array(found.sorted().prefix(limit)), found.count > limit)
     }
 
-    /// - Returns: the actors that are there, and whether the page ends before the last of them.
-    private func describe(
-        _ page: [ActorAddress]
-    ) async throws(ActorError) -> (texts: [[UInt8]], isCut: Bool) {
-        let live = try await descriptions(ofLive: page)
-        var texts: [[UInt8]] = []
+    /// Describes the first actors, as many as fit a page and at least one; nil for one that no longer exists.
+    /// - Parameter fields: the members to keep besides the address; empty for all.
+    func describe(_ page: [ActorAddress], fields: Set<String> = []) async throws(ActorError) -> [Payload?] {
+        let live = try await descriptions(ofLive: page, fields: fields)
+        var texts: [Payload?] = []
         var bytes = 0
-        for address in page {
-            guard bytes <= Self.pageBytesMax else { return (texts, true) }
-            let text: [UInt8]?
-            if let known = live[address] {
-                text = known?.bytes
-            } else {
-                do { text = try storedDescription(of: address) } catch { throw unlisted(error) }
-            }
-            guard let text else { continue }
-            texts.append(text)
-            bytes += text.count
+        for address in page where bytes <= Self.pageBytesMax {
+            do {
+                if let known = live[address] {
+                    texts.append(known)
+                } else {
+                    let partition = ring.partition(of: address)
+                    texts.append(try store.listing(of: address, in: partition, fields: fields))
+                }
+            } catch { throw unlisted(error) }
+            bytes += texts[texts.count - 1]?.bytes.count ?? 0
         }
-        return (texts, false)
+        return texts
     }
 
-    private func unlisted(_ error: any Error) -> ActorError {
+    func unlisted(_ error: any Error) -> ActorError {
         logger.error("cannot list actors: \(error)")
         return .internalError
-    }
-
-    private func storedDescription(of address: ActorAddress) throws -> [UInt8]? {
-        let partition = store.identity.ring.partition(of: address)
-        guard let actor = try store.actor(at: address, in: partition), !actor.isTombstone else { return nil }
-        // One that cannot be read leaves the others in the list.
-        return try? ActorDescription.of(
-            actor, messages: [], undelivered: [], store.schedules(of: actor.id, in: partition)
-        ).bytes
     }
 
     /// The first actors after an address in some partitions, at least `count` of them if there are so many.
@@ -117,20 +107,18 @@ extension ActorHost {
     }
 
     /// Whether nobody else can have owned any of the partitions since the call.
-    private func confirmReads(_ partitions: [PartitionID]) async -> Bool {
-        for partition in partitions {
-            let isConfirmed = await withUnsafeContinuation { continuation in
-                store.confirmRead(partition) { continuation.resume(returning: $0) }
-            }
-            guard isConfirmed else { return false }
-        }
+    func confirmReads(_ partitions: [PartitionID]) async -> Bool {
+        let (replies, stream) = AsyncStream<Bool>.makeStream()
+        for partition in partitions { store.confirmRead(partition) { stream.yield($0) } }
+        var iterator = replies.makeAsyncIterator()
+        for _ in partitions where await iterator.next(isolation: #isolation) != true { return false }
         return true
     }
 
     /// How those of the actors that are in memory stand now, nil for one that has ended; told once it is
     /// committed (A12). Without those that a page has no room for.
     private func descriptions(
-        ofLive addresses: [ActorAddress]
+        ofLive addresses: [ActorAddress], fields: Set<String>
     ) async throws(ActorError) -> [ActorAddress: Payload?] {
         var all: [ActorAddress: Payload?] = [:]
         for shard in shards {
@@ -138,7 +126,7 @@ extension ActorHost {
             guard !own.isEmpty else { continue }
             let found: [ActorAddress: Payload?]? = await withUnsafeContinuation { continuation in
                 shard.executor.post {
-                    let told = shard.describe(own, bytesMax: Self.pageBytesMax)
+                    let told = shard.describe(own, fields: fields, bytesMax: Self.pageBytesMax)
                     shard.whenAllCommitted { continuation.resume(returning: $0 ? told : nil) }
                 }
             }
@@ -158,19 +146,41 @@ extension Shard {
             .filter { address in after.map { address > $0 } ?? true }
     }
 
-    fileprivate func describe(_ addresses: [ActorAddress], bytesMax: Int) -> [ActorAddress: Payload?] {
+    fileprivate func describe(
+        _ addresses: [ActorAddress], fields: Set<String>, bytesMax: Int
+    ) -> [ActorAddress: Payload?] {
         var found: [ActorAddress: Payload?] = [:]
         var bytes = 0
         for address in addresses where bytes <= bytesMax {
-            guard let actor = partition(of: address)?.actors[address] else { continue }
-            guard actor.run.record.status != .destroyed else {
-                found[address] = .some(nil)
+            guard let log = partition(of: address) else { continue }
+            let text: Payload?
+            if let actor = log.actors[address] {
+                let isGone = actor.run.record.status == .destroyed
+                text = isGone ? nil : try? ActorFilter.cut(ActorDescription.of(actor), to: fields)
+            } else if !log.actors.unreadable.isEmpty {
+                // Only the shard knows which hibernated actors this program cannot read.
+                text = try? store.listing(of: address, in: log.id, fields: fields, log.actors.unreadable)
+            } else {
                 continue
             }
-            let text = ActorDescription.of(actor)
-            bytes += text.bytes.count
-            found[address] = text
+            bytes += text?.bytes.count ?? 0
+            found[address] = .some(text)
         }
         return found
+    }
+}
+
+extension HostStore {
+    /// The description of a stored actor in a list; nil if there is no such actor.
+    fileprivate func listing(
+        of address: ActorAddress, in partition: PartitionID, fields: Set<String>,
+        _ unreadable: [ActorID: Parking] = [:]
+    ) throws -> Payload? {
+        guard let actor = try actor(at: address, in: partition), !actor.isTombstone else { return nil }
+        // One that cannot be read leaves the others in the list.
+        let description = try? ActorDescription.of(
+            actor, messages: [], undelivered: [], schedules(of: actor.id, in: partition),
+            parking: unreadable[actor.id], attributes: attributeItem(of: actor.id, in: partition))
+        return try description.map { try ActorFilter.cut($0, to: fields) }
     }
 }

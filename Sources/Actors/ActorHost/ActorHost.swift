@@ -20,6 +20,8 @@ public final class ActorHost: ActorService {
     private let nextToken = Atomic<UInt64>(1)
     let logger: Logger
     let census = Census()
+    let searchGate = SearchGate()
+    private let backfill: AsyncStream<PartitionID>.Continuation?
     let scheduleReviews: [ScheduleReview]
     private let zonePolling: Task<Void, any Error>?
     private let memoryWatch: Task<Void, any Error>?
@@ -54,6 +56,7 @@ public final class ActorHost: ActorService {
         }
         self.shards = shards
         ring = store.identity.ring
+        backfill = AttributeBackfill.start(on: shards)
         scheduleReviews = shards.map(ScheduleReview.init)
         zonePolling = clock.isReal ? ScheduleReview.poll(scheduleReviews) : nil
         memoryWatch = MemoryWatch.start(shards, settings, logger)
@@ -65,6 +68,7 @@ public final class ActorHost: ActorService {
             shard.partitions.onServing = { [weak self] partition in
                 self?.retryMessages(to: partition)
                 review.add(partition)
+                self?.backfill?.yield(partition)
             }
             shard.ask = { [weak self] request, reply in
                 guard let self else { return reply(.failure(.stopping)) }
@@ -91,6 +95,7 @@ public final class ActorHost: ActorService {
 
     deinit {
         zonePolling?.cancel()
+        backfill?.finish()
         memoryWatch?.cancel()
     }
 
@@ -273,12 +278,14 @@ public final class ActorHost: ActorService {
 
     /// Ends the threads and forgets everything, like a crash; for tests.
     package func abandon() {
+        backfill?.finish()
         for shard in shards { shard.executor.stop() }
     }
 
     /// Lets steps that run end (`HostSettings.stopPatience`), settles every actor, waits for the records, and
     /// closes the store (A7: nothing that was accepted is lost).
     public func stop() async throws {
+        backfill?.finish()
         await endSteps(within: patience)
         for shard in shards { await shard.executor.run { shard.stop.settleActors(of: shard) } }
         for shard in shards {

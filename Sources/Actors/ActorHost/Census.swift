@@ -3,16 +3,25 @@ import ClientProtocol
 import MailboxCore
 import PartitionStore
 import TimeAndChance
-import WorkflowCore
 
-/// Counts runs and waiting messages from the tables, which also have the hibernated actors.
+/// Counts runs and waiting messages in the state store, which also has the hibernated actors.
+///
+/// The numbers of runs come from the search index. Messages are read only in partitions that have changed.
 actor Census {
+    /// The figures of one partition at a position of its log.
+    private struct Survey {
+        var position: LogPosition
+        var runs: [String: [String: Int]] = [:]
+        /// By kind and queue, the time at which the oldest message became available.
+        var oldestMessages: [String: [String: UInt64]] = [:]
+    }
+
     /// A count is kept for so many times as long as it took, which bounds its share of a processor.
     private static let restFactor = 50
     /// A scrape waits for a count if the last one was quicker; otherwise it gets the last one.
     private static let patience = Duration.seconds(1)
 
-    private var figures: [NodeFigure] = []
+    private var surveys: [PartitionID: Survey] = [:]
     private var cost = Duration.zero
     private var goodUntil = ContinuousClock.now
     private var counting: Task<Void, Never>?
@@ -21,49 +30,56 @@ actor Census {
         of partitions: [PartitionID], in store: any HostStore, at now: Timestamp
     ) async -> [NodeFigure] {
         if counting == nil, goodUntil <= .now {
-            counting = Task {
+            counting = Task { [known = surveys] in
                 let began = ContinuousClock.now
-                figures = await withCheckedContinuation { continuation in
-                    Thread.start(name: "apus-census") {
-                        continuation.resume(returning: Self.count(partitions, store, now.rawValue))
+                let found = try? await Thread.run(name: "apus-census") {
+                    // Tables that cannot be read fail the requests to their actors, which says more.
+                    partitions.reduce(into: [PartitionID: Survey]()) {
+                        $0[$1] = try? Self.survey($1, store, known[$1])
                     }
                 }
-                cost = .now - began
+                (surveys, cost) = (found ?? [:], .now - began)
                 (goodUntil, counting) = (.now + cost * Self.restFactor, nil)
             }
         }
         if cost < Self.patience { await counting?.value }
-        return figures
+        return gauges(at: now.rawValue)
     }
 
-    private static func count(
-        _ partitions: [PartitionID], _ store: any HostStore, _ now: UInt64
-    ) -> [NodeFigure] {
-        var runs: [String: [String: Double]] = [:]
-        var ages: [String: [String: Double]] = [:]
-        for partition in partitions {
-            // Tables that cannot be read fail the requests to their actors, which says more.
-            try? store.survey(partition) { kind, value in
-                switch value {
-                case .run(let bytes):
-                    let record = bytes.flatMap { try? RunRecord.decode($0) }
-                    guard record?.status != .destroyed else { return }
-                    let status = record?.parking?.statusName ?? (record?.status ?? .pending).name
-                    runs[kind, default: [:]][status, default: 0] += 1
-                case .message(let bytes):
-                    guard let message = try? QueuedMessage.decode(bytes) else { return }
-                    let age = Double(now - min(now, max(message.enqueuedAt, message.visibleAt))) / 1e6
-                    let longest = max(age, ages[kind]?[message.queue] ?? 0)
-                    ages[kind, default: [:]][message.queue] = longest
-                }
+    private static func survey(
+        _ partition: PartitionID, _ store: any HostStore, _ last: Survey?
+    ) throws(StoreError) -> Survey {
+        var survey = Survey(position: store.appliedPosition(of: partition))
+        if let last, last.position == survey.position { return last }
+        let index = try store.index(of: partition)
+        survey.runs = try index.counts(with: []).counts.statuses
+        for kind in survey.runs.keys {
+            try index.forEachMessage(of: kind) { bytes in
+                guard let message = try? QueuedMessage.decode(bytes) else { return }
+                let known = survey.oldestMessages[kind]?[message.queue] ?? .max
+                survey.oldestMessages[kind, default: [:]][message.queue] = min(
+                    known, max(message.enqueuedAt, message.visibleAt))
             }
         }
-        return gauges("apus_runs", "Stored runs, by kind and status.", "status", runs)
-            + gauges(
+        return survey
+    }
+
+    private func gauges(at now: UInt64) -> [NodeFigure] {
+        var runs: [String: [String: Double]] = [:]
+        var ages: [String: [String: Double]] = [:]
+        for survey in surveys.values {
+            for (kind, counts) in survey.runs {
+                runs[kind, default: [:]].merge(counts.mapValues(Double.init), uniquingKeysWith: +)
+            }
+            for (kind, times) in survey.oldestMessages {
+                let own = times.mapValues { Double(now - min(now, $0)) / 1e6 }
+                ages[kind, default: [:]].merge(own, uniquingKeysWith: max)
+            }
+        }
+        return Self.gauges("apus_runs", "Stored runs, by kind and status.", "status", runs)
+            + Self.gauges(
                 "apus_oldest_message_age_seconds", "Age of the oldest waiting message, by kind and queue.",
-                "queue",
-                ages
-            )
+                "queue", ages)
     }
 
     private static func gauges(

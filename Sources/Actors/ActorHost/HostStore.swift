@@ -59,8 +59,8 @@ package protocol HostStore: AnyObject, Sendable {
     func heads(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor]
-    /// Shows the runs and the waiting messages of a partition, from any thread.
-    func survey(_ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void) throws(StoreError)
+    /// The search index of a partition, from any thread.
+    func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex
     func close() throws(StoreError)
 }
 
@@ -96,18 +96,6 @@ extension HostStore {
 
     package var formatVersion: FormatVersion { .current }
     package func isLowOnDisk(_ partition: PartitionID) -> Bool { false }
-
-    /// For stores in memory.
-    package func survey(
-        _ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void
-    ) throws(StoreError) {
-        for actor in try actors(in: partition, kind: nil, limit: .max, after: nil) {
-            visit(actor.address.kind.name, .run(actor.run))
-            for item in try items(of: actor.id, in: partition, space: .message) {
-                visit(actor.address.kind.name, .message(item.body))
-            }
-        }
-    }
 
     /// For stores in memory.
     package func requests(

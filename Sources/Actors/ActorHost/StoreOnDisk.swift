@@ -49,10 +49,8 @@ extension StoreOnDisk {
     ) throws(StoreError) -> [StoredActor] {
         try base.actors(in: partition, kind: kind, limit: limit, after: after)
     }
-    package func survey(
-        _ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void
-    ) throws(StoreError) {
-        try base.survey(partition, visit)
+    package func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex {
+        if let index = try base.index(of: partition) { index } else { try ScannedIndex(self, partition) }
     }
     package func requests(
         from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID

@@ -1,9 +1,12 @@
 import ApusIdentifiers
 
-/// Picks actors by what their runs are doing out of the pages in which a node lists them, and of each as
-/// much as somebody wants to see.
+/// Selects actors for a list, a count or a bulk command. An actor must meet all conditions.
+///
+/// ```swift
+/// ActorFilter(statuses: ["failed"], step: "charge", attributes: [AttributeCondition("customer", "c-42")])
+/// ```
 public struct ActorFilter: Hashable, Sendable {
-    /// Actors that one page looks at: it takes as long as a page of so many, however few are found.
+    /// The number of actors that one page examines in a cluster below format version 3, which has no index.
     public static let lookedAtMax = 500
 
     /// What a run can be at, as lists and documents of actors tell it.
@@ -35,7 +38,7 @@ public struct ActorFilter: Hashable, Sendable {
     /// The members of an actor's document besides its address.
     private static let fieldNames = [
         "createdAt", "awake", "state", "input", "run", "queues", "undelivered",
-        "schedules",
+        "schedules", "attributes", "parent", "callers",
     ]
 
     /// Names of members, with commas between them.
@@ -56,11 +59,59 @@ public struct ActorFilter: Hashable, Sendable {
     /// Only runs that have been at their status for so long.
     public var olderSeconds: UInt64?
 
+    /// Only runs that have had their status for less than this many seconds.
+    public var newerSeconds: UInt64?
+    /// The names of the kinds to select; empty for all kinds.
+    public var kinds: Set<String> = []
+    /// The start of the key in its path form, such as `org-1/`.
+    public var keyPrefix: String?
+    /// The name of the run's current or failed operation. An empty name selects runs that have none.
+    public var step: String?
+    /// Text that the type or the message of the run's error contains, in any letter case.
+    public var error: String?
+    /// The exact type of the run's error. An empty type selects runs without an error.
+    public var errorType: String?
+    /// Whether the run has an error: it failed, retries a step, has a failed branch, or is stalled or parked.
+    public var isFailing: Bool?
+    /// The earliest creation time, inclusive.
+    public var createdAfter: SearchTime?
+    /// The end of the creation times, exclusive.
+    public var createdBefore: SearchTime?
+    /// The address, as `kind/key`, of the actor whose child runs to select.
+    public var parent: String?
+    /// Conditions on search attributes.
+    public var attributes: [AttributeCondition] = []
+    /// Text that is the start of the key, the value of an attribute, the step, or a part of the error.
+    public var text: String?
+
     /// Whether some actors of a page may not fit.
     public var leavesOut: Bool { !statuses.isEmpty || olderSeconds != nil }
 
     public init(statuses: Set<String> = [], fields: Set<String> = []) {
         (self.statuses, self.fields) = (statuses, fields)
+    }
+
+    /// Creates a filter with the most common conditions. Set the other conditions through their properties.
+    @_disfavoredOverload
+    public init(
+        statuses: Set<String> = [], keyPrefix: String? = nil, step: String? = nil, error: String? = nil,
+        older: Duration? = nil, attributes: [AttributeCondition] = []
+    ) {
+        self.init(statuses: statuses, fields: [])
+        (self.keyPrefix, self.step, self.error, self.attributes) = (keyPrefix, step, error, attributes)
+        olderSeconds = older.map { UInt64(clamping: $0.components.seconds) }
+    }
+
+    /// Whether the filter has no condition.
+    public var selectsAll: Bool { self == ActorFilter(fields: fields) }
+
+    /// An actor's description with its address and some fields only; all of it if there are no fields.
+    package static func cut(_ description: Payload, to fields: Set<String>) throws(ActorError) -> Payload {
+        fields.isEmpty ? description : try ListedActor(description).cut(to: shown(fields))
+    }
+
+    private static func shown(_ fields: Set<String>) -> [String] {
+        ["kind", "key"] + fieldNames.filter(fields.contains)
     }
 
     /// The actors of a page that fit, as a page that says where the next one begins.
@@ -72,7 +123,7 @@ public struct ActorFilter: Hashable, Sendable {
         let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
             JSONText.text(ofTime: now - min(now / 1_000_000, $0) * 1_000_000) ?? ""
         }
-        let shown = ["kind", "key"] + Self.fieldNames.filter(fields.contains)
+        let shown = Self.shown(fields)
         let page = try ActorPage.split(document)
         var found = ActorPage()
         found.olderSeconds = olderSeconds
@@ -85,7 +136,7 @@ public struct ActorFilter: Hashable, Sendable {
             found.actors.append((try actor.address, fields.isEmpty ? description : actor.cut(to: shown)))
         }
         found.hasMore = page.hasMore || !rest.isEmpty
-        if found.hasMore { found.next = try last?.address }
+        if found.hasMore, let last { found.next = SearchPosition(address: try last.address) }
         return found
     }
 

@@ -5,9 +5,14 @@ package struct ActorPage {
     package var actors: [(address: ActorAddress, description: Payload)] = []
     package var hasMore = false
     /// What the next page follows, on a page that a filter has picked: it may come after the last actor.
-    package var next: ActorAddress?
+    package var next: SearchPosition?
     /// The age that the filter has obeyed; earlier nodes ignore one.
     package var olderSeconds: UInt64?
+
+    /// Confirms that the node has obeyed parameters which earlier releases ignore.
+    package var isIndexed = false
+    /// The number of actors whose search attributes are not backfilled yet.
+    package var unindexed = 0
 
     package init() {}
 
@@ -52,6 +57,8 @@ package struct ActorPage {
             json.member("more") { $0.raw(hasMore ? "true" : "false") }
             if let next { json.member("next") { $0.string(next.description) } }
             if let olderSeconds { json.member("olderSeconds") { $0.raw("\(olderSeconds)") } }
+            if isIndexed { json.member("indexed") { $0.raw("true") } }
+            if unindexed > 0 { json.member("unindexed") { $0.raw("\(unindexed)") } }
         }
         return Payload(json.bytes)
     }

@@ -256,18 +256,6 @@ public final class PartitionStore: Sendable {
         } ?? []
     }
 
-    /// Shows the runs and the waiting messages of a partition. Others wait for its tables meanwhile.
-    public func survey(
-        _ partition: PartitionID, _ visit: (_ kind: String, SurveyedValue) -> Void
-    ) throws(StoreError) {
-        var next: SurveyPage.Cursor? = .init()
-        while let cursor = next {
-            let page = try read(partition) { (file) throws(StoreError) in try file.survey(from: cursor) }
-            for (kind, value) in page?.values ?? [] { visit(kind, value) }
-            next = page?.next
-        }
-    }
-
     private func read<Result: Sendable>(
         _ partition: PartitionID, _ body: (StateFile) throws(StoreError) -> Result?
     ) throws(StoreError) -> Result? {

@@ -220,29 +220,6 @@ import Testing
         try store.close()
     }
 
-    @Test func `A survey shows everything once, and holds no lock meanwhile`() throws {
-        let scratch = Scratch()
-        let (store, listener) = (try PartitionStore.open(.test(scratch.sub("data"))), Listener())
-        listener.start(store) { store.commit($0) }
-        var log = LogMaker(0, end: .empty)
-        var records = (0..<600).map { log.turn(nil, .create(address("A", "\($0)"), time: 1)) }
-        let bodies = (0..<900).map { TurnOperation.itemID($0) }
-        for (index, body) in bodies.enumerated() {
-            records.append(log.turn([1, 256, 600][index / 300], .put(.message, id: body, body)))
-        }
-        store.append(records)
-        listener.waitUntilDurable(records[1_499])
-        store.requestApply([log.partition])
-        listener.waitUntilApplied(records[1_499])
-        var (runs, messages) = (0, [[UInt8]]())
-        try store.survey(log.partition) { _, value in
-            if case .message(let body) = value { messages.append(body) } else { runs += 1 }
-            #expect((try? store.actor(ActorID(rawValue: 1), in: log.partition)) != nil)
-        }
-        #expect(runs == 600 && messages == bodies)
-        try store.close()
-    }
-
     @Test(.timeLimit(.minutes(10))) func `Tables that nobody uses are closed, and opened when they are`()
         async throws
     {

@@ -7,6 +7,7 @@ final class ActorParts {
     let deduplication = DeduplicationPart()
     let outbox = OutboxPart()
     let events = EventPart()
+    let attributes = AttributePart()
     let schedules = SchedulePart()
     let streams = StreamPart()
     let retention = RetentionPart()
@@ -46,6 +47,7 @@ final class ActorParts {
         try visit(streaming)
         try visit(database)
         try visit(streams)
+        try visit(attributes)
         if let connections { try visit(connections) }
         try visit(traces)
         try visit(retention)

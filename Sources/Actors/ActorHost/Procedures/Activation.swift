@@ -87,6 +87,7 @@ struct Activation: ActorProcedure {
         if !actor.hasRunEnded { try run.loadHistory() }
         try parts.restore(actor)
         guard !actor.isParked else { return wake() }
+        parts.attributes.refresh(actor)
         migrate(isInterrupted: hasStagedChange) { failure in
             if failure == nil { shard.counters.wakes += 1 }
             wake()

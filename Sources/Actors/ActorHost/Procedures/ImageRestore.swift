@@ -96,7 +96,9 @@ struct ImageRestore: ActorProcedure {
                 : [UInt8](repeating: 0xFF, count: 32)
             return .deleteRange(space, from: [], through: last)
         }
-        return returned + deletions + [.set(.state, head.state), .set(.input, head.input)]
+        // The actor derives its attributes from the restored state when it is released.
+        let attributes = actor.admission.version >= .v3 ? [AttributePart.operation(nil)] : []
+        return returned + deletions + attributes + [.set(.state, head.state), .set(.input, head.input)]
     }
 }
 

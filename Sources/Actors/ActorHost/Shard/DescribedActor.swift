@@ -23,6 +23,7 @@ enum DescribedActor {
                 actor, messages: shard.store.items(of: actor.id, in: log.id, space: .message),
                 undelivered: shard.store.items(of: actor.id, in: log.id, space: .undelivered),
                 shard.store.schedules(of: actor.id, in: log.id), parking: log.actors.unreadable[actor.id],
+                attributes: shard.store.attributeItem(of: actor.id, in: log.id),
                 retention: RetentionStatus(of: actor, in: log))
         }
     }

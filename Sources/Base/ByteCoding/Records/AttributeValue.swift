@@ -1,6 +1,8 @@
 /// The type of a search attribute.
 package enum AttributeType: UInt8, CaseIterable, Sendable {
     case string = 1, integer, number, boolean, date
+    /// Stored as a string in upper case.
+    case uuid
 
     package var name: String { "\(self)" }
 }
@@ -80,7 +82,7 @@ package struct AttributeValue: Hashable, Comparable, Sendable {
         guard let type = bytes.first.flatMap(AttributeType.init(rawValue:)) else { return nil }
         let bits = bytes.dropFirst().prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         switch type {
-        case .string:
+        case .string, .uuid:
             return String(validating: bytes.dropFirst().dropLast().filter { $0 != 0xFF }, as: UTF8.self)
                 .map(Content.string)
         case .integer: return .integer(Int64(bitPattern: bits ^ signBit))

@@ -46,6 +46,8 @@ public enum ItemSpace: UInt8, CaseIterable, Sendable {
     case connection = 15
     /// The actors of a partition that have connections; identifier: the actor's ID.
     case connectedActor = 16
+    /// The values of an actor's search attributes (`AttributeRecord`); one item.
+    case attributes = 17
     /// An actor's last use and its exemption from retention, and the partition's policies (`RetentionItem`).
     case retention = 18
     /// The trace in which the actor was created (`TraceContext`); one item with an empty identifier.

@@ -1,6 +1,7 @@
 import ApusIdentifiers
 import DurableFiles
 import Foundation
+import SQLiteDriver
 import Synchronization
 
 /// One partition's tables, made when its first record is applied, behind a lock: readers of the partition
@@ -18,6 +19,8 @@ final class PartitionTables: Sendable {
         var isNameUnsynced = false
         /// What is being read of the file as it is.
         var image: TableImage?
+        /// The counts of the search index, from their first use on. They outlast the closing of the file.
+        var counts: IndexCounts?
         /// `reclaim` has started, and continues until the file has no free pages.
         var isShrinking = false
         var hasFailedToRebuild = false
@@ -65,6 +68,20 @@ final class PartitionTables: Sendable {
         }
     }
 
+    /// The counts of the search index, and the entries of some actors; nil if there is no index.
+    func indexCounts(with actors: [ActorID]) throws(StoreError) -> (IndexCounts, [IndexEntry])? {
+        try contents.withLock { (contents) throws(StoreError) in
+            if let counts = contents.counts, actors.isEmpty, !contents.isEnded { return (counts, []) }
+            guard let file = try opened(&contents), let table = try file.searchTable() else { return nil }
+            let result = try file.attempt { [known = contents.counts] () throws(SQLiteError) in
+                let counts = if let known { known } else { try table.counts() }
+                return (counts, try table.entries(of: actors, withAttributes: false))
+            }
+            contents.counts = result.0
+            return result
+        }
+    }
+
     /// Opens the tables if there are any, which locks them.
     /// - Returns: false if another program has locked them while they were closed.
     func claim() throws(StoreError) -> Bool {
@@ -83,7 +100,8 @@ final class PartitionTables: Sendable {
             try create(template, &contents)
             guard let file = try opened(&contents) else { return 0 }
             try file.raiseVersion(to: Int(use.markedVersion.load(ordering: .acquiring)))
-            try file.apply(records)
+            let change = try file.apply(records)
+            contents.counts?.add(change)
             try file.prepareWakes()
             return file.logBytes
         }
@@ -241,6 +259,7 @@ final class PartitionTables: Sendable {
         try contents.withLock { (contents) throws(StoreError) in
             contents.image?.giveUp()
             contents.image = nil
+            contents.counts = nil
             close(&contents)
             try incoming.putInPlace(partition, image: image)
             contents.isPresent = true

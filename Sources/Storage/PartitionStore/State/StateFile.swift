@@ -14,6 +14,8 @@ final class StateFile {
     private(set) var applied: LogEnd
     /// Whether it is known to have the tables of `StateFile+Pages.swift`.
     var knowsDatabases = false
+    /// Whether the file has a search index; nil until that is needed.
+    private var isIndexed: Bool?
 
     /// SQLite's `user_version` of the file: 1, or the format version of the directory that last changed it.
     private var version: Int
@@ -162,7 +164,9 @@ final class StateFile {
     }
 
     /// Applies neighbouring records of this partition, the first of which follows `applied`.
-    func apply(_ records: [SealedRecord]) throws(StoreError) {
+    /// - Returns: the change of the counts in the search index.
+    @discardableResult
+    func apply(_ records: [SealedRecord]) throws(StoreError) -> IndexCounts {
         var coalescer = TurnCoalescer()
         var end = applied
         do {
@@ -186,13 +190,26 @@ final class StateFile {
             throw .damaged(what: what, detail: error.description)
         }
         let changes = try coalescer.changes.map { (change) throws(StoreError) in try withPages(change) }
+        let (wasIndexed, table) = (try searchTable() != nil, SearchTable(connection))
+        let isIndexed = wasIndexed || version >= FormatVersion.v3.rawValue
+        var update = IndexUpdate(table)
         try attempt { () throws(SQLiteError) in
             try connection.transaction { () throws(SQLiteError) in
+                if wasIndexed { for change in changes { try update.add(change) } }
                 try write(changes)
+                if wasIndexed { try update.write() } else if isIndexed { try table.build() }
                 try write(end)
             }
         }
-        applied = end
+        (applied, self.isIndexed) = (end, isIndexed)
+        return update.counts
+    }
+
+    /// The search index, if the file has one.
+    func searchTable() throws(StoreError) -> SearchTable? {
+        let table = SearchTable(connection)
+        if isIndexed == nil { isIndexed = try attempt { () throws(SQLiteError) in try table.exists() } }
+        return isIndexed == true ? table : nil
     }
 
     private func write(_ end: LogEnd) throws(SQLiteError) {

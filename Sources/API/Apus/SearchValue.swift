@@ -1,0 +1,75 @@
+import ByteCoding
+import TimeAndChance
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// A type that a search attribute can have: a string, an integer, a `Double`, a `Bool`, a date or a `UUID`.
+///
+/// An enumeration with such a raw value needs no conformance. Convert any other type in the attribute's
+/// closure.
+public protocol SearchValue: Sendable {
+    /// How values of this type are indexed.
+    static var searchEncoding: SearchEncoding<Self> { get }
+}
+
+/// The way in which a ``SearchValue`` is indexed.
+public struct SearchEncoding<Value>: Sendable {
+    package let type: AttributeType
+    /// Returns nil for a value that cannot be ordered, such as NaN.
+    package let content: @Sendable (Value) -> AttributeValue.Content?
+}
+
+extension SearchValue where Self: BinaryInteger {
+    public static var searchEncoding: SearchEncoding<Self> {
+        SearchEncoding(type: .integer) { .integer(Int64(clamping: $0)) }
+    }
+}
+
+extension Int: SearchValue {}
+extension Int8: SearchValue {}
+extension Int16: SearchValue {}
+extension Int32: SearchValue {}
+extension Int64: SearchValue {}
+extension UInt: SearchValue {}
+extension UInt8: SearchValue {}
+extension UInt16: SearchValue {}
+extension UInt32: SearchValue {}
+extension UInt64: SearchValue {}
+
+extension String: SearchValue {
+    public static var searchEncoding: SearchEncoding<Self> { SearchEncoding(type: .string) { .string($0) } }
+}
+
+extension Bool: SearchValue {
+    public static var searchEncoding: SearchEncoding<Self> { SearchEncoding(type: .boolean) { .boolean($0) } }
+}
+
+extension Double: SearchValue {
+    public static var searchEncoding: SearchEncoding<Self> {
+        SearchEncoding(type: .number) { $0.isFinite ? .number($0) : nil }
+    }
+}
+
+extension UUID: SearchValue {
+    public static var searchEncoding: SearchEncoding<Self> {
+        SearchEncoding(type: .uuid) { .string($0.uuidString) }
+    }
+}
+
+extension Timestamp: SearchValue {
+    public static var searchEncoding: SearchEncoding<Self> {
+        SearchEncoding(type: .date) { .date(Int64($0.rawValue / 1_000)) }
+    }
+}
+
+extension Date: SearchValue {
+    public static var searchEncoding: SearchEncoding<Self> {
+        SearchEncoding(type: .date) {
+            Int64(exactly: ($0.timeIntervalSince1970 * 1_000).rounded()).map(AttributeValue.Content.date)
+        }
+    }
+}
