@@ -30,7 +30,7 @@ extension ActorsCommand {
 
         @Option(
             help: ArgumentHelp(
-                "The operator name to record in the run's history (default: $USER).", valueName: "name"))
+                "The name to record if the node requires no token (default: $USER).", valueName: "name"))
         var by: String?
 
         func validate() throws {

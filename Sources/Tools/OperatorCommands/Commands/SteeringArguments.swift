@@ -10,7 +10,7 @@ struct SteeringArguments: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The operator name to record with the command (default: $USER).", valueName: "name"))
+            "The name to record if the node requires no token (default: $USER).", valueName: "name"))
     var by: String?
 
     /// Whoever asks, as it stands in the actor's document.
