@@ -85,7 +85,7 @@ extension Sections {
     }
 
     /// Runs a part of the measurement in a process of its own, so that its memory is its own.
-    private static func child(_ part: String, _ directory: String, _ count: Int) throws -> ChildReport {
+    static func child(_ part: String, _ directory: String, _ count: Int) throws -> ChildReport {
         let process = Process()
         process.executableURL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
         process.arguments = ["child", part, directory, String(count)]
@@ -101,6 +101,10 @@ extension Sections {
     static func runChild(_ arguments: [String]) async throws {
         guard arguments.count == 3, let count = Int(arguments[2]) else {
             throw BenchError("child: PART DIR COUNT")
+        }
+        if arguments[0] == "backlog" {
+            let report = try await runBacklog(in: arguments[1], count: count)
+            return FileHandle.standardOutput.write(try JSONEncoder().encode(report))
         }
         let baseline = ResidentMemory.megabytes
         let began = ContinuousClock.now

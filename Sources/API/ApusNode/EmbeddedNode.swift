@@ -35,6 +35,12 @@ extension ApusNode {
         /// The free disk space below which the node rejects new data. The default is a tenth of the disk, and
         /// at most 1 GiB.
         public var diskReserveBytes: Int?
+        /// The number of steps that run at once; further steps wait. The default is 10,000, or fewer to fit
+        /// `memoryBytesMax`.
+        public var runningStepsMax: Int?
+        /// The memory that the whole process may use. The node sizes its limits to fit, and rejects new
+        /// actors at 90% of it. By default, an embedded node does not watch the process's memory.
+        public var memoryBytesMax: Int?
         /// The time that `stop` waits for pending requests.
         public var stopTimeout: Duration = .seconds(10)
         /// Whether a trap in an actor's code fails only that actor, instead of crashing the process.
@@ -81,6 +87,8 @@ extension ApusNode {
         node.settings.idleOverride = configuration.idle
         node.settings.handlesTraps = configuration.handlesTraps
         node.settings.tunesAllocator = false
+        if let bytes = configuration.memoryBytesMax { node.settings.fit(memoryBytes: bytes) }
+        if let count = configuration.runningStepsMax { node.settings.runningStepsMax = count }
         node.gateway.access.isOpen = configuration.isOpen
         if let token = configuration.operatorToken { try node.gateway.access.require(operatorToken: token) }
         try await node.gateway.access.accept(configuration.jwtIssuers, logger: configuration.logger)

@@ -1,7 +1,8 @@
 /// The features that the whole-product test combines.
 enum Features {
     static let all: [any Feature.Type] = [
-        Upgrades.self, Actions.self, StreamedReplies.self, Migrations.self, Databases.self, Schedules.self,
+        Upgrades.self, StepLimits.self, Actions.self, StreamedReplies.self, Migrations.self, Databases.self,
+        Schedules.self,
         Queues.self, DeadLetters.self, Agents.self,
         IdempotencyKeys.self, Orders.self, Approvals.self,
         ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Users.self, Time.self,

@@ -86,6 +86,7 @@ struct LimitPageTests {
             Limit("Result of a step, a turn, or all branches of a join", bytes: RecordedValue.bytesMax),
             Limit("Result of a run", bytes: RunRecord.outputBytesMax),
             Limit("Operation name", bytes: HistoryPath.nameBytesMax),
+            Limit("Key of a concurrency or rate limit", bytes: ActorKey.partBytesMax),
             Limit("Levels of nested loops and branches", HistoryPath.depthMax),
             Limit("Branches of a join or race", BranchRecord.countMax),
             Limit("Child runs that end with their parent", RunCore.childrenMax),
@@ -181,6 +182,10 @@ struct LimitPageTests {
         let host = HostSettings()
         return [
             Limit("Actors in memory per actor thread before idle actors hibernate early", host.liveActorsMax),
+            Limit("Running steps on a node", host.runningStepsMax, "--max-running-steps"),
+            Limit(
+                "Waiting steps on a node before it rejects new actors", host.waitingStepsMax,
+                "--max-waiting-steps"),
             Limit("Callers waiting for replies from one actor", host.waitersMax),
             Limit("Requests waiting for a partition to become ready", host.arrivalsMax),
             Limit("Backlog of records not yet applied to the state store", bytes: host.backlogBytesMax),

@@ -1,0 +1,78 @@
+import Apus
+import ApusIdentifiers
+import ClientProtocol
+import Foundation
+import Synchronization
+
+/// Ten steps without cost that share one limit with all other runs.
+struct Limited: DurableActor {
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        for number in 0..<10 {
+            try await workflow.step("step-\(number)", limit: .concurrency("bench", 1_000)) { number }
+        }
+    }
+}
+
+/// One call to a service that does not respond until `isUp` is set. With the input `true`, it has a limit.
+struct SlowCaller: DurableActor {
+    typealias Input = Bool
+    static let isUp = Atomic(false)
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let limit = try workflow.input == true ? StepLimit.concurrency("slow", 2_000) : nil
+        try await workflow.step("call", limit: limit, timeout: nil) {
+            while !Self.isUp.load(ordering: .relaxed) { try await Task.sleep(for: .seconds(1)) }
+        }
+    }
+}
+
+extension Sections {
+    @Sendable static func limits() async throws -> [Figure] {
+        let bench = try await BenchNode()
+        defer { bench.remove() }
+        let runs = Bench.setting("BENCH_LIMITED_RUNS") ?? 2_000
+        _ = try await timed(bench, "limited", prefix: "warm-", count: runs)
+        let seconds = try await timed(bench, "limited", prefix: "r-", count: runs)
+        try await bench.stop()
+        let rate = Double(runs * 10) / seconds
+        return [Figure("steps/s through one limit key", rate, "steps/s", wanted: (">= 5,000", rate >= 5_000))]
+    }
+
+    /// Runs that wait for the node's capacity or, with `BENCH_BACKLOG_LIMIT=1`, for a limit.
+    @Sendable static func backlog() async throws -> [Figure] {
+        let directory = BenchNode.freshDirectory()
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let count = Bench.setting("BENCH_BACKLOG") ?? 500_000
+        let report = try child("backlog", directory, count)
+        return [
+            Figure(
+                "peak memory, \(count) runs behind a slow service", report.megabytes, "MB",
+                beside: (report.baseline, "the same node empty, MB"),
+                wanted: ("<= 500 MB", report.megabytes <= 500)),
+            Figure("  until all have finished, once it responds", report.seconds, "s"),
+        ]
+    }
+
+    static func runBacklog(in directory: String, count: Int) async throws -> ChildReport {
+        let baseline = ResidentMemory.megabytes
+        let bench = try await BenchNode(directory: directory)
+        let input = Payload(Bench.setting("BENCH_BACKLOG_LIMIT") == 1 ? "true" : "false")
+        var peak = baseline
+        for start in stride(from: 0, to: count, by: 1_000) {
+            _ = try await timed(
+                bench, "slowCaller", prefix: "n\(start)-", count: min(1_000, count - start),
+                counter: "creations",
+                input: input)
+            peak = max(peak, ResidentMemory.megabytes)
+        }
+        SlowCaller.isUp.store(true, ordering: .relaxed)
+        let began = ContinuousClock.now
+        while try await bench.figure("runsEnded") < count {
+            peak = max(peak, ResidentMemory.megabytes)
+            try await Task.sleep(for: .milliseconds(50))
+        }
+        let seconds = (ContinuousClock.now - began).inSeconds
+        try await bench.stop()
+        return ChildReport(megabytes: peak, baseline: baseline, seconds: seconds)
+    }
+}

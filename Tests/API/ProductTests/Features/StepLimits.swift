@@ -1,0 +1,93 @@
+import Apus
+import NIOHTTP1
+import OperatorCommands
+
+/// Steps with concurrency limits, and overrides by an operator.
+///
+/// Each actor has its own key, because an operation may change only the actor that it names. Its branches
+/// compete for the slots.
+struct StepLimits: Feature {
+    enum Operation: Codable {
+        /// A job of three branches, which share two slots.
+        case job(Int)
+        case service(MockServices.Mode)
+        case override(concurrency: Int)
+        case reset
+    }
+
+    private var isUsed = false
+
+    static var targets: [String] { ActorKeys.workers }
+    static var closing: [Operation] { [.service(.normal), .reset] }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
+    static func opening(_ dice: inout Dice) -> [Operation] {
+        [dice.pick([.service(.hanging), .override(concurrency: 0)])]
+    }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        dice.pick([
+            .job(dice.id()), .job(dice.id()), .job(dice.id()), .service(dice.pick([.normal, .hanging])),
+            .override(concurrency: dice.pick([0, 1, 3])), .reset,
+        ])
+    }
+
+    private static func limitKey(of actor: String) -> String { "service/\(actor)" }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        isUsed = true
+        let key = Self.limitKey(of: actor.key)
+        let response: Response
+        switch operation {
+        case .job:
+            try await actor.enqueue("jobs", Call(Self.self, operation).json)
+            return
+        case .service(let mode): return actor.deployment.services.set(mode, for: key)
+        case .override(let count):
+            response = try await actor.world.send(.POST, "/limits/\(key)", #"{"concurrency":\#(count)}"#)
+        case .reset: response = try await actor.world.send(.DELETE, "/limits/\(key)")
+        }
+        try verify(response.isSuccess, "an operator can change a limit", "\(response)")
+    }
+
+    func check(_ actor: TestActor) async throws {
+        guard isUsed else { return }
+        let key = Self.limitKey(of: actor.key)
+        let limit = try await actor.world.get("/limits").body["limits"]?.array?.first {
+            $0["key"]?.string == key
+        }
+        let running = actor.effects.count { $0.element.step == key && $0.element.outcome == .inFlight }
+        let (used, waiting) = (limit?["used"]?.integer ?? 0, limit?["waiting"]?.integer ?? 0)
+        let detail = "\(running) attempts run; \(limit ?? .null); \(actor.runSummary)"
+        try verify(used == running, "used slots equal running holders", detail)
+        try verify(
+            waiting == 0 || used >= limit?["concurrency"]?.integer ?? .max, "no step waits for a free slot",
+            detail)
+        let isQueued = actor.description?["limits"] != nil
+        try verify(isQueued == (waiting > 0), "a limit and its runs agree on who waits", detail)
+        if actor.status == "waiting", actor.runSummary.contains("a slot of limit") {
+            try verify(isQueued, "a run that waits for a slot is in the queue", detail)
+        }
+        if !actor.exists || actor.hasEnded || actor.isParked || actor.status == "paused" {
+            try verify(used + waiting == 0, "a stopped run has no slot and no place", detail)
+        }
+    }
+
+    /// A limit outlives the actors that use it.
+    func handle(_ event: ActorEvent, _ actor: TestActor) {}
+    func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {}
+
+    static func run(
+        _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int {
+        guard case .job(let id) = operation else { return 0 }
+        let key = limitKey(of: workflow.key.parts[0])
+        _ = try await workflow.forEach("limited", over: [0, 1, 2]) { branch, index in
+            try await branch.step("call", limit: .concurrency(key, 2), timeout: nil) {
+                try await services.call(key, 10 * id + index)
+            }
+        }
+        try await workflow.turn("note") { $0.append(id, to: name) }
+        return id
+    }
+}

@@ -1,0 +1,140 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Synchronization
+import Testing
+import TimeAndChance
+import WorkflowTrials
+
+@Suite struct NodeCapacityTests {
+    private struct TwoKinds: Registry {
+        var lab = Lab().lab
+        var other = Lab().lab
+    }
+
+    private let service = SlowService()
+
+    private var oneCall: LabActor.Script {
+        { [service] workflow, _ in try await workflow.step("call", timeout: nil) { try await service.call() }
+        }
+    }
+
+    /// Lets `a` occupy the node's only place, and queues the other actors.
+    private func saturate(_ node: TrialNode<Lab>, queueing keys: [String]) async throws {
+        node.configure { ($0.runningStepsMax, $0.waitingStepsMax) = (1, 4) }
+        let actor = LabActor(log: node.effects, oneCall)
+        try node.deploy(TwoKinds(lab: actor, other: actor))
+        try await node.create("a")
+        try await node.until("a has started") { service.calls == ["a"] }
+        for key in keys {
+            try await node.create(key)
+            try await node.expect(key, "waiting")
+        }
+    }
+
+    @Test func excessStepsWaitOnDiskAndKindsTakeTurns() async throws {
+        try await live(oneCall) { node in
+            try await saturate(node, queueing: ["b", "c", "d"])
+            try await node.create("other", "x")
+            try await node.hibernate("x", kind: "other")
+            #expect(
+                try await node.describe("lab", "d").waitingFor
+                    == #"free capacity on the node for step "call""#)
+            #expect(service.calls == ["a"])
+            service.finish()
+            try await node.expect("d", "completed")
+            #expect(service.calls == ["a", "b", "x", "c", "d"])
+            #expect(node.storedLimitItems == 0)
+            return true
+        }
+    }
+
+    @Test func aFullBacklogRejectsOnlyNewActors() async throws {
+        try await live(oneCall) { node in
+            try await saturate(node, queueing: ["b", "c", "d", "e"])
+            #expect(try await node.refusal("lab", "f", .getOrCreate(input: nil)) == "node.overloaded")
+            #expect(
+                try await node.refusal("lab", "f", .action("add", input: Payload("1"))) == "node.overloaded")
+            #expect(try await node.call("lab", "e", "add", "1") == "1")
+            _ = try await node.steer("lab", "b", .cancel(undoing: false))
+            #expect(try await node.refusal("lab", "f", .getOrCreate(input: nil)) == nil)
+            return true
+        }
+    }
+
+    @Test func theBacklogSurvivesACrashWithoutCountingAttempts() async throws {
+        try await live(oneCall) { node in
+            try await saturate(node, queueing: ["b", "c"])
+            node.crash()
+            service.finish()
+            for key in ["a", "b", "c"] { try await node.expect(key, "completed") }
+            #expect(try await node.history("lab", "c").contains(#""attempts":1"#))
+            return true
+        }
+    }
+
+    @Test func noCrashStrandsAQueuedRun() async throws {
+        try await inAllWays(expecting: "completed") { workflow, log in
+            _ = try await workflow.forEach("all", over: [1, 2, 3]) { branch, _ in
+                try await branch.step("call") { await Task.yield() }
+            }
+        } _: { node in
+            node.configure { $0.runningStepsMax = 1 }
+            node.crash()
+            try await node.create("a")
+            try await node.expect("a", "completed")
+            return try await node.end()
+        }
+    }
+
+    @Test func aNodeCloseToItsMemoryLimitShedsActors() async throws {
+        final class Usage: Sendable { let pages = Atomic(1) }
+        let usage = Usage()
+        try await live { _, _ in
+        } _: { node in
+            node.configure { settings in
+                settings.memoryBytesMax = 1 << 30
+                settings.memory.read = { _ in "0 \(usage.pages.load(ordering: .relaxed)) 0 0" }
+            }
+            node.crash()
+            try await node.create("a")
+            usage.pages.store(1 << 20, ordering: .relaxed)
+            try await node.until("a hibernates") { try await !node.describe("lab", "a").isAwake }
+            #expect(try await node.refusal("lab", "b", .getOrCreate(input: nil)) == "node.overloaded")
+            usage.pages.store(1, ordering: .relaxed)
+            try await node.until("b is accepted") {
+                try await node.refusal("lab", "b", .getOrCreate(input: nil)) == nil
+            }
+            return true
+        }
+    }
+
+    @Test(arguments: [
+        ["/sys/fs/cgroup/memory.max": "268435456\n"],
+        [
+            "/proc/self/cgroup": "0::/pods/one\n", "/sys/fs/cgroup/pods/memory.max": "268435456\n",
+            "/sys/fs/cgroup/pods/one/memory.max": "max\n",
+        ],
+        [
+            "/proc/self/cgroup": "5:cpu:/other\n4:memory:/one\n",
+            "/sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n",
+            "/sys/fs/cgroup/memory/one/memory.limit_in_bytes": "268435456\n",
+        ],
+    ])
+    func theLimitsFitTheContainer(files: [String: String]) {
+        var settings = HostSettings(shards: 2)
+        settings.memory.read = { files[$0] }
+        settings.fit(memoryBytes: settings.memory.limit)
+        #expect(settings.memoryBytesMax == 256 << 20)
+        #expect(
+            [settings.runningStepsMax, settings.waitingStepsMax, settings.liveActorsMax] == [
+                2_048, 131_072, 4_096,
+            ])
+    }
+
+    #if os(Linux)
+    @Test func theResidentSizeIsReadFromTheSystem() {
+        #expect(ProcessMemory().resident ?? 0 > 1 << 20)
+    }
+    #endif
+}

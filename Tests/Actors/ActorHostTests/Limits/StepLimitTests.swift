@@ -1,0 +1,262 @@
+import ActorHost
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import Testing
+import TimeAndChance
+import WorkflowTrials
+
+@Suite struct StepLimitTests {
+    private let service = SlowService()
+
+    /// One step that calls the service, within one slot.
+    private var oneCall: LabActor.Script {
+        { [service] workflow, _ in
+            try await workflow.step("call", limit: .concurrency("api", 1), timeout: nil) {
+                try await service.call()
+            }
+        }
+    }
+
+    @Test func waitingRunsHibernateAndStartInOrderOfArrival() async throws {
+        try await live(oneCall) { node in
+            try await node.arrive("a", "d", "b", "c")
+            try await node.hibernate("c")
+            let waiting = try await node.describe("lab", "c")
+            #expect(waiting.status == "waiting")
+            #expect(waiting.waitingFor == #"a slot of limit "api" for step "call""#)
+            service.finish("a")
+            try await node.expectQueue("d | b c")
+            service.finish()
+            try await node.expect("c", "completed")
+            #expect(service.calls == ["a", "d", "b", "c"])
+            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            return true
+        }
+    }
+
+    @Test func theWaitDoesNotCountTowardTheTimeoutOrTheOnlyAttempt() async throws {
+        try await live { workflow, log in
+            try await workflow.step(
+                "call", limit: .concurrency("api", 1), retry: .never, timeout: .seconds(5)
+            ) {
+                log.note("called")
+            }
+        } _: { node in
+            try await node.override(#"{"concurrency":0}"#)
+            try await node.arrive("a")
+            node.clock.advance(by: .hours(1))
+            node.crash()
+            try await node.expectQueue("| a")
+            try await node.override("null")
+            try await node.expect("a", "completed")
+            #expect(node.effects.entries.map(\.attempt) == [1])
+            return true
+        }
+    }
+
+    enum Ending: CaseIterable { case cancel, rollBack, pause, park, destroy }
+
+    @Test(arguments: Ending.allCases, [false, true])
+    func commandsFreeSlotsAndPlaces(ending: Ending, isHibernated: Bool) async throws {
+        try await live(oneCall) { node in
+            try await node.arrive("a", "b", "c")
+            if isHibernated { try await node.hibernate("b") }
+            for (key, queue) in [("b", "a | c"), ("a", "c |")] {
+                switch ending {
+                case .cancel: _ = try await node.steer("lab", key, .cancel(undoing: false))
+                case .rollBack: _ = try await node.steer("lab", key, .cancel(undoing: true))
+                case .pause: _ = try await node.steer("lab", key, .pause(reason: ""))
+                case .park: _ = try await node.steer("lab", key, .park(reason: ""))
+                case .destroy: _ = try await node.perform("lab", key, .destroy)
+                }
+                try await node.expectQueue(queue)
+            }
+            service.finish()
+            if ending == .pause || ending == .park {
+                _ = try await node.steer("lab", "b", ending == .pause ? .resume : .release)
+                try await node.expect("b", "completed")
+            }
+            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            return true
+        }
+    }
+
+    @Test(arguments: [false, true]) func aRestartFreesSlotsAndKeepsPlaces(isGraceful: Bool) async throws {
+        try await live(oneCall) { node in
+            try await node.arrive("a", "b", "c")
+            try await node.until("a has started") { service.calls == ["a"] }
+            if isGraceful { try await node.restart() } else { node.crash() }
+            try await node.expectQueue("b | c a")
+            service.finish()
+            try await node.expect("a", "completed")
+            #expect(service.calls == ["a", "b", "c", "a"])
+            return true
+        }
+    }
+
+    @Test func noCrashLeaksASlotOrStrandsARun() async throws {
+        try await inAllWays(expecting: "completed completed |") { workflow, log in
+            try await workflow.step("call", limit: .concurrency("api", 1)) { log.note("called") }
+        } _: { node in
+            for key in ["a", "b"] { try await node.create(key) }
+            for key in ["a", "b"] { try await node.expect(key, "completed") }
+            try await node.expectQueue("|")
+            return "\(try await node.end("a")) \(try await node.end("b")) \(try await node.queue())"
+        }
+    }
+
+    @Test func theLoserOfARaceLeavesTheQueue() async throws {
+        try await live { workflow, log in
+            _ = try await workflow.run("work", until: \.jobs) { work in
+                try await work.step("call", limit: .concurrency("api", 1)) { log.note("called") }
+            }
+            _ = try await workflow.next("stay", from: \.numbers)
+        } _: { node in
+            try await node.override(#"{"concurrency":0}"#)
+            try await node.arrive("a", "b")
+            try await node.hibernate("a")
+            try await node.send("lab", "a", "jobs", #""stop""#)
+            try await node.expectQueue("| b")
+            #expect(node.effects.entries.isEmpty)
+            return true
+        }
+    }
+
+    @Test func aTimeoutFreesTheSlotForTheRetryDelay() async throws {
+        try await live { [service] workflow, _ in
+            let retry = RetryPolicy(initial: .hours(1), cap: .hours(1), retryOnTimeout: true)
+            try await workflow.step("call", limit: .concurrency("api", 1), retry: retry, timeout: .seconds(5))
+            {
+                try await service.call()
+            }
+        } _: { node in
+            try await node.arrive("a", "b")
+            try await node.until("a has started") { service.calls == ["a"] }
+            node.clock.advance(by: .seconds(5))
+            try await node.expectQueue("b |")
+            try await node.expect("a", "retrying")
+            return true
+        }
+    }
+
+    @Test func oneRetryAfterHoldsBackAllSteps() async throws {
+        try await live { workflow, log in
+            let isFirst = workflow.key.parts == ["a"]
+            try await workflow.step("call", limit: .concurrency("api", 5), retry: .never) {
+                if isFirst { throw RetryAfter(.seconds(30)) }
+                log.note("called")
+            }
+        } _: { node in
+            try await node.create("a")
+            try await node.expect("a", "failed")
+            try await node.expectQueue("|")
+            try await node.arrive("b")
+            node.clock.advance(by: .seconds(29))
+            try await node.hibernate("b")
+            #expect(try await node.queue() == "| b")
+            node.clock.advance(by: .seconds(1))
+            try await node.expect("b", "completed")
+            return true
+        }
+    }
+
+    @Test func aRateLimitSurvivesACrashAndThenForgetsItsKey() async throws {
+        try await live { workflow, log in
+            try await workflow.step("call", limit: .rate("api", 10, per: .minutes(1), cost: 6)) {
+                log.note("called")
+            }
+        } _: { node in
+            try await node.create("a")
+            try await node.expect("a", "completed")
+            node.crash()
+            try await node.arrive("b")
+            try await node.expectQueue("| b")
+            node.clock.advance(by: .minutes(1))
+            try await node.expect("b", "completed")
+            node.clock.advance(by: .minutes(1))
+            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            return true
+        }
+    }
+
+    @Test func aCompensationWaitsForTheLimitOfItsStep() async throws {
+        try await live { workflow, log in
+            try await workflow.step("call", limit: .concurrency("api", 1)) {
+            } rollback: {
+                log.note("undone")
+            }
+            _ = try await workflow.next("stay", from: \.jobs)
+        } _: { node in
+            try await node.create("a")
+            try await node.until("a waits") {
+                try await node.describe("lab", "a").waitingFor.contains("jobs")
+            }
+            try await node.expectQueue("|")
+            try await node.override(#"{"concurrency":0}"#)
+            _ = try await node.steer("lab", "a", .cancel(undoing: true))
+            try await node.expectQueue("| a")
+            try await node.hibernate("a")
+            try await node.override("null")
+            try await node.expect("a", "cancelled")
+            #expect(node.effects.names == ["undone"])
+            return true
+        }
+    }
+
+    private struct OtherProgram: Registry {
+        struct Other: DurableActor {}
+        let other = Other()
+    }
+
+    @Test(arguments: [false, true]) func newCodeThatLacksTheStepFreesItsSlot(lacksKind: Bool) async throws {
+        try await live(oneCall) { node in
+            try await node.override(#"{"concurrency":0}"#)
+            try await node.arrive("a", "b")
+            let waiting = Lab(node.effects) { workflow, _ in _ = try await workflow.next("stay", from: \.jobs)
+            }
+            if lacksKind { try node.deploy(OtherProgram()) } else { try node.deploy(waiting) }
+            try await node.override("null")
+            try await node.expectQueue("|")
+            guard lacksKind else { return true }
+            service.finish()
+            try node.deploy(Lab(node.effects, oneCall))
+            for key in ["a", "b"] { try await node.expect(key, "completed") }
+            return true
+        }
+    }
+
+    @Test(arguments: [
+        (StepLimit.concurrency("", 1), "0 bytes"),
+        (.concurrency(String(repeating: "é", count: 65), 1), "130 bytes"),
+        (.concurrency("api", 0), "concurrency is 0"), (.rate("api", 5, per: .zero), "period"),
+        (.rate("api", 5, per: .seconds(1), cost: -1), "cost is -1"),
+    ])
+    func anInvalidLimitFailsTheStep(limit: StepLimit, reason: String) async throws {
+        try await live { workflow, log in
+            try await workflow.step("call", limit: limit) { log.note("called") }
+        } _: { node in
+            try await node.create("a")
+            try await node.expect("a", "failed")
+            #expect(try await node.describe("lab", "a").failure.contains(reason))
+            #expect(node.effects.entries.isEmpty)
+            return true
+        }
+    }
+
+    @Test func anOlderClusterStallsTheRunUntilItsUpgrade() async throws {
+        service.finish()
+        try await live(oneCall) { node in
+            node.store.formatVersion = .v2
+            try await node.create("a")
+            try await node.expect("a", "stalled")
+            await #expect(throws: ActorError.self) { try await node.override(#"{"concurrency":2}"#) }
+            #expect(node.store.namedSpaces.isDisjoint(with: [.claim, .limit]))
+            node.store.formatVersion = .current
+            node.clock.advance(by: .seconds(5))
+            try await node.expect("a", "completed")
+            return true
+        }
+    }
+}

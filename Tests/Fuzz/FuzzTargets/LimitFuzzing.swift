@@ -1,0 +1,61 @@
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import LimitCore
+
+extension FuzzTarget {
+    /// A message, a claim or an override that is accepted has the same meaning when it is written again.
+    public static let limitMessage = FuzzTarget("LimitMessage", corpus: limitMessages) { bytes in
+        if let message = try? LimitMessage.decode(bytes),
+            (try? LimitMessage.decode(message.encoded())) != message
+        {
+            return "a message changed: \(message)"
+        }
+        if let claim = try? ClaimRecord.decode(bytes), (try? ClaimRecord.decode(claim.encoded())) != claim {
+            return "a claim changed: \(claim)"
+        }
+        guard let rule = try? LimitRule(document: Payload(bytes)) else { return nil }
+        var json = JSONText()
+        json.object(rule.writeMembers)
+        return (try? LimitRule(document: Payload(json.bytes))) == rule ? nil : "a rule changed: \(rule)"
+    }
+
+    /// A limit with a stored header or entry that is accepted can grant slots and be described.
+    public static let limitQueue = FuzzTarget("LimitQueue", corpus: limitItems.map(\.value)) { bytes in
+        for replaced in limitItems {
+            let items = limitItems.map { (id: $0.id, value: $0.id == replaced.id ? bytes : $0.value) }
+            guard var queue = (try? LimitQueue.restore(items))?.values.first else { continue }
+            for time: UInt64 in [10, 1 << 50] {
+                _ = queue.advance(at: time) { _ in true }
+                let document = queue.document(at: time, naming: 5).bytes
+                if (try? JSONScanner.validate(document.span)) == nil { return "a description is not JSON" }
+            }
+        }
+        return nil
+    }
+
+    private static let limitRule = LimitRule(concurrency: 1, rate: .init(count: 10, periodMicros: 1_000_000))
+
+    private static let limitMessages: [[UInt8]] = [
+        LimitMessage.acquire(step: "ask", rule: limitRule, cost: 3).encoded(),
+        LimitMessage.release(number: 300, pauseMicros: 1_000).encoded(),
+        ClaimRecord(.ready, actor: .partition, address: limitUser, step: "ask", limit: "api", number: 4)
+            .encoded(),
+        Array(#"{"concurrency":3,"rate":10,"periodSeconds":0.5}"#.utf8),
+    ]
+
+    private static let limitUser =
+        ActorAddress(path: "job/a") ?? ActorAddress(kind: .unknown, key: ActorKey(unchecked: ["a"]))
+
+    /// The header, a holder and a waiting step.
+    private static let limitItems: [(id: [UInt8], value: [UInt8])] = {
+        var queue = LimitQueue(key: "api")
+        return [1, 2].flatMap { (number: UInt64) in
+            let id = LimitEntry.ID(source: PartitionID(3), number: number)
+            queue.acquire(
+                LimitEntry(id, actor: .partition, address: limitUser, step: "ask", cost: 2, since: 5),
+                declaring: limitRule)
+            return queue.advance(at: 5) { _ in true }.operations
+        }.compactMap { if case .ofPartition(.put(_, let id, let value)) = $0 { (id, value) } else { nil } }
+    }()
+}
