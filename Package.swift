@@ -501,7 +501,7 @@ let package = Package(
             "NodeTests", in: "API",
             [
                 "RecordedTraces", "StubHTTPServer", "ApusHTTP", metrics, lifecycle, "AccessCore",
-                "JWTAuthentication",
+                "JWTAuthentication", "ApusTesting",
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
                 "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy",
