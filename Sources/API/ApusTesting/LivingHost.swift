@@ -1,6 +1,7 @@
 import ActorHost
 import Apus
 import ApusIdentifiers
+import ByteCoding
 import ClientProtocol
 import Logging
 import StoreInMemory
@@ -244,5 +245,13 @@ final class LivingHost: ActorService {
 
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         try await life.host.list(kind: kind, after: after, limit: limit)
+    }
+}
+
+extension LivingHost: ActorSearching {
+    var attributeSchemas: [String: AttributeSchema] { life.host.attributeSchemas }
+
+    func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
+        try await life.host.search(search)
     }
 }

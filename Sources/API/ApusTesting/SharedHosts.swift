@@ -1,6 +1,7 @@
 import ActorHost
 import Apus
 import ApusIdentifiers
+import ByteCoding
 import ClientProtocol
 import Logging
 import MailboxCore
@@ -278,6 +279,16 @@ final class SharedHosts: ActorService {
             pages.append(try ActorPage(document))
         }
         return ActorPage(merging: pages, limit: limit).document
+    }
+}
+
+extension SharedHosts: ActorSearching {
+    var attributeSchemas: [String: AttributeSchema] { hosts.first?.attributeSchemas ?? [:] }
+
+    func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
+        var results: [SearchResult] = []
+        for host in hosts { results.append(try await host.search(search)) }
+        return SearchResult(merging: results, for: search)
     }
 }
 

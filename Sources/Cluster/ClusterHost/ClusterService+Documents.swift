@@ -1,4 +1,5 @@
 import ApusIdentifiers
+import ByteCoding
 import ClientProtocol
 import ControlCore
 import MeshTransport
@@ -40,7 +41,8 @@ extension ClusterService {
             let epochs = try ownership()
             var pages: [ActorPage] = []
             for node in Set(epochs.map(\.owner)).sorted() {
-                pages.append(try ActorPage(await list(at: node, kind: kind, after: after, limit: limit)))
+                let body = PeerCall.Body.list(kind: kind, after: after, limit: limit)
+                pages.append(try ActorPage(await document(for: body, at: node)))
             }
             if try ownership() == epochs { return ActorPage(merging: pages, limit: limit).document }
         }
@@ -63,9 +65,7 @@ extension ClusterService {
     }
 
     /// One owner's page. An owner that cannot reach its replicas never responds, so the wait has a limit.
-    private func list(
-        at node: NodeID, kind: String?, after: ActorAddress?, limit: Int
-    ) async throws(ActorError) -> Payload {
+    private func document(for body: PeerCall.Body, at node: NodeID) async throws(ActorError) -> Payload {
         let (outcomes, report) = AsyncStream<CallOutcome>.makeStream()
         let timer = Task { [limits] in
             try await Task.sleep(for: limits.patience)
@@ -76,12 +76,12 @@ extension ClusterService {
         if node == me {
             Task { [local] in
                 do throws(ActorError) {
-                    let page = try await local.list(kind: kind, after: after, limit: limit)
+                    let page = try await local.document(for: body)
                     report.yield(.answered(.success(.document(page))))
                 } catch { report.yield(.answered(.failure(error))) }
             }
         } else {
-            id = await exchange.call(.list(kind: kind, after: after, limit: limit), at: node) {
+            id = await exchange.call(body, at: node) {
                 report.yield($0)
             }
         }
@@ -91,5 +91,50 @@ extension ClusterService {
         guard case .answered(let result)? = outcome else { throw .unserved }
         guard case .document(let document) = try result.get() else { throw .internalError }
         return document
+    }
+}
+
+extension ClusterService: ActorSearching {
+    package var attributeSchemas: [String: AttributeSchema] { (try? local.searching.attributeSchemas) ?? [:] }
+
+    /// Asks all owners at once. Like `list`, it fails instead of omitting a partition.
+    package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
+        guard maps.formatVersion >= .v3 else { throw .searchNeedsUpgrade }
+        for attempt in 0..<3 {
+            // A new owner serves a partition shortly after the map has changed.
+            if attempt > 0 { try? await Task.sleep(for: .milliseconds(100 * attempt)) }
+            let epochs = try ownership()
+            do {
+                let result = SearchResult(merging: try await results(of: search, at: epochs), for: search)
+                if result.isComplete, try ownership() == epochs { return result }
+            } catch let error as ActorError {
+                if error != .moved { throw error }
+            } catch { throw .internalError }
+        }
+        throw .moved
+    }
+
+    private func results(of search: ActorSearch, at epochs: [Ownership]) async throws -> [SearchResult] {
+        try await withThrowingTaskGroup { group in
+            for node in Set(epochs.map(\.owner)) {
+                group.addTask {
+                    try SearchResult.decode(await self.document(for: .search(search), at: node).bytes)
+                }
+            }
+            var results: [SearchResult] = []
+            for try await result in group { results.append(result) }
+            return results
+        }
+    }
+}
+
+extension ActorService {
+    /// Answers a call for a list or a search from the partitions of this node.
+    func document(for body: PeerCall.Body) async throws(ActorError) -> Payload {
+        switch body {
+        case .list(let kind, let after, let limit): try await list(kind: kind, after: after, limit: limit)
+        case .search(let search): Payload(try await searching.search(search).encoded())
+        default: throw .internalError
+        }
     }
 }

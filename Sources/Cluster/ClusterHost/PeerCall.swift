@@ -8,7 +8,7 @@ import ClientProtocol
 ///     version u8 | id varint | kind u8 | what the kind has
 ///
 /// Version 2 belongs to format version 3. It appends the context and the start of a streamed reply to a
-/// request, and adds `credit`. A call that needs none of these is still written as version 1.
+/// request, and adds `credit` and `search`. A call that needs none of these is written as version 1.
 package struct PeerCall: Sendable {
     package enum Body: Sendable {
         case request(ActorRequest)
@@ -21,6 +21,8 @@ package struct PeerCall: Sendable {
         case unsubscribe
         /// The consumer of the call's streamed reply has room for this many more bytes.
         case credit(Int)
+        /// A search in the partitions that the node owns. The answer's document is an encoded `SearchResult`.
+        case search(ActorSearch)
     }
 
     package static let version: UInt8 = 2
@@ -43,7 +45,7 @@ package struct PeerCall: Sendable {
     private var neededVersion: UInt8 {
         switch body {
         case .request(let request): request.context == nil && request.trace == nil && stream == nil ? 1 : 2
-        case .credit: 2
+        case .credit, .search: 2
         case .abandon, .list, .subscribe, .unsubscribe: 1
         }
     }
@@ -73,6 +75,9 @@ package struct PeerCall: Sendable {
         case .credit(let credit):
             writer.byte(6)
             writer.varint(credit)
+        case .search(let search):
+            writer.byte(7)
+            search.write(to: &writer)
         }
         return writer.bytes
     }
@@ -104,6 +109,7 @@ package struct PeerCall: Sendable {
             body = .subscribe(event: event, of: try reader.address(), start: start)
         case 5: body = .unsubscribe
         case 6 where version > 1: body = .credit(try reader.count("credit", limit: creditMax))
+        case 7 where version > 1: body = .search(try ActorSearch(from: &reader))
         case let kind: throw .unknown(what: "call between nodes", value: UInt64(kind))
         }
         try reader.finish()

@@ -239,9 +239,9 @@ actor PeerExchange {
             streams.endServed(id, for: node)
             host.abandon(token)
         case .credit(let credit): streams.channel(id, for: node)?.grant(credit)
-        case .list(let kind, let after, let limit):
+        case .list, .search:
             guard hasRoom(for: node) else { return answer(id, .failure(.overloaded), to: node) }
-            list(id, kind: kind, after: after, limit: limit, for: node)
+            fetch(id, call.body, for: node)
         case .subscribe(let event, let actor, let start):
             subscribe(id, to: event, of: actor, start, for: node)
         case .unsubscribe:
@@ -275,13 +275,13 @@ actor PeerExchange {
         }
     }
 
-    private func list(_ id: UInt64, kind: String?, after: ActorAddress?, limit: Int, for node: NodeID) {
+    private func fetch(_ id: UInt64, _ body: PeerCall.Body, for node: NodeID) {
         // Nothing can be given up here; the number only holds a place.
         ledger.serve(id, for: node, as: RequestToken(rawValue: .max))
         Task { [weak self, host] in
             let result: Result<ActorReply, ActorError>
             do throws(ActorError) {
-                result = .success(.document(try await host.list(kind: kind, after: after, limit: limit)))
+                result = .success(.document(try await host.document(for: body)))
             } catch {
                 result = .failure(error)
             }

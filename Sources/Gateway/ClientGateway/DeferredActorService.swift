@@ -1,4 +1,5 @@
 import ApusIdentifiers
+import ByteCoding
 import ClientProtocol
 import Synchronization
 
@@ -76,5 +77,16 @@ public final class DeferredActorService: ActorService {
     ) async throws(ActorError) -> Payload {
         guard let service else { throw reason }
         return try await service.list(kind: kind, after: after, limit: limit)
+    }
+}
+
+extension DeferredActorService: ActorSearching {
+    package var attributeSchemas: [String: AttributeSchema] {
+        (try? service?.searching.attributeSchemas) ?? [:]
+    }
+
+    package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
+        guard let service else { throw reason }
+        return try await service.searching.search(search)
     }
 }

@@ -83,11 +83,7 @@ extension HTTPConnectionHandler {
                 exchange, "cluster \(operation.name)", isChange: operation.isChange, needs: operation.scope
             ) { (body) throws(ActorError) in try await cluster.perform(operation, body) }
         case .success(.access), .success(.backup), .success(.limits), .success(.audit): operate(exchange)
-        case .success(.list(let kind, let after, let limit, let filter)):
-            fetch(needing: gateway.access.scope(forListing: kind), of: kind) {
-                [gateway] (_) throws(ActorError) in
-                try await gateway.list(kind: kind, after: after, limit: limit, filter)
-            }
+        case .success(.search), .success(.attributes): search(exchange)
         case .success(.steerMany): steerMany(exchange)
         case .success(.mcp): do { try serveMCP(exchange) } catch { answer(HTTPAnswer(error)) }
         }
@@ -181,19 +177,26 @@ extension HTTPConnectionHandler {
         }
     }
 
+    private func search(_ exchange: HTTPExchange) {
+        fetch { [gateway, pass = exchange.pass, route = exchange.route] (_) throws(ActorError) in
+            let access = try SearchAccess(gateway, pass)
+            guard case .success(.search(let search)) = route else { return try access.attributes() }
+            return search.groupings == nil
+                ? try await access.page(search).document : try await access.counts(search)
+        }
+    }
+
     private func steerMany(_ exchange: HTTPExchange) {
-        guard case .success(.steerMany(let name, let kind, let after, let limit, var filter)) = exchange.route
-        else { return }
+        guard case .success(.steerMany(let name, var search)) = exchange.route else { return }
         let (steering, identity): (Steering, RequestIdentity?)
         do throws(ActorError) {
             (steering, identity) = (try exchange.steering(name), try exchange.identity)
         } catch { return answer(HTTPAnswer(error)) }
-        if filter.statuses.isEmpty { filter.statuses = Set(steering.usualStatuses) }
-        filter.fields = ["key"]
+        if search.filter.statuses.isEmpty { search.filter.statuses = Set(steering.usualStatuses) }
+        search.filter.fields = ["key"]
         let (pass, from) = (exchange.pass, address)
-        fetch { [gateway, filter] (_) throws(ActorError) in
-            try gateway.admit(steering, of: kind, showing: pass, from: from)
-            let page = try await gateway.pick(kind: kind, after: after, limit: limit, filter)
+        fetch { [gateway, search] (_) throws(ActorError) in
+            let page = try await gateway.page(search, for: steering, showing: pass, from: from)
             return await gateway.give(steering, toAllOf: page, as: identity, showing: pass, from: from)
         }
     }

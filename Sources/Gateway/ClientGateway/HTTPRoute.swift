@@ -25,10 +25,12 @@ package enum HTTPRoute: Hashable {
     case busiest(limit: Int)
     /// Measurements for Prometheus.
     case metrics
-    /// - Parameter statuses: only actors whose runs are at one of them; empty: all.
-    case list(kind: String?, after: ActorAddress?, limit: Int, _ filter: ActorFilter = ActorFilter())
+    /// A page of actors, or their counts.
+    case search(ActorSearch)
+    /// The search attributes of all kinds.
+    case attributes
     /// One of `Steering.names`, for the actors of one page of a list.
-    case steerMany(String, kind: String?, after: ActorAddress?, limit: Int, ActorFilter)
+    case steerMany(String, ActorSearch)
     case actor(ActorAddress, Verb)
     /// A path that ends with `/database`, which is a part of the key if there is such an actor.
     case databaseUnlessActor(ActorAddress, ActorAddress)
@@ -61,7 +63,7 @@ package enum HTTPRoute: Hashable {
     }
 
     /// The limit of `limit` in a listing.
-    static let listMax = 1000
+    static let listMax = ActorSearch.limitMax
 
     /// - Parameter method: as in the request line.
     package init(method: String, uri: String) throws(Refusal) {
@@ -92,7 +94,9 @@ package enum HTTPRoute: Hashable {
         case ("actors", 1) where method == "POST" && parts.count > 1:
             self = try Self.steeringOfMany(query: parts[1])
         case ("actors", 1):
-            self = try Self.readOnly(Self.listing(query: parts.count > 1 ? parts[1] : ""), method)
+            self = try Self.readOnly(.search(Self.search(query: parts.count > 1 ? parts[1] : "")), method)
+        case ("actors", 2):
+            self = try Self.readOnly(Self.aboutActors(segments[1], parts.dropFirst().first), method)
         case ("actors", 3...):
             let target = ActorRouteParser(method: method, query: parts.count > 1 ? parts[1] : "")
             self = try target.firstForm(kind: segments[1], segments[2...])
@@ -232,49 +236,23 @@ package enum HTTPRoute: Hashable {
             allow: allow)
     }
 
-    /// `kind=`, `status=` and `fields=` (perhaps several times), `after=` (an address as it is in paths, its
-    /// `/` escaped once more), `older=`, `limit=`. `+` is itself.
-    private static func listing(query: Substring) throws(Refusal) -> HTTPRoute {
-        var kind: String?
-        var after: ActorAddress?
-        var limit = 100
-        var filter = ActorFilter()
-        for pair in query.split(separator: "&") {
-            let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            guard let value = percentDecoded(sides.count > 1 ? sides[1] : "") else {
-                throw Refusal(error: .badRequest("the query is not percent-encoded UTF-8"))
-            }
-            switch sides[0] {
-            case "kind": kind = value
-            case "status":
-                do throws(ActorError) { filter.statuses.insert(try ActorFilter.status(value)) } catch {
-                    throw Refusal(error: error)
-                }
-            case "fields":
-                do throws(ActorError) { filter.fields.formUnion(try ActorFilter.fields(value)) } catch {
-                    throw Refusal(error: error)
-                }
-            case "older":
-                guard let seconds = ActorFilter.seconds(ofAge: value) else {
-                    throw Refusal(
-                        error: .validation("expected a duration such as 90s, 15m, 1h or 2d", field: "older"))
-                }
-                filter.olderSeconds = seconds
-            case "after" where !value.isEmpty:
-                guard let address = ActorAddress(path: value) else {
-                    throw Refusal(error: .validation("expected an actor address: kind/key", field: "after"))
-                }
-                after = address
-            case "limit":
-                guard let number = Int(value), 1...listMax ~= number else {
-                    throw Refusal(
-                        error: .validation("limit must be between 1 and \(listMax)", field: "limit"))
-                }
-                limit = number
-            default: continue
-            }
+    /// `/actors/count` or `/actors/attributes`.
+    private static func aboutActors(_ name: Substring, _ query: Substring?) throws(Refusal) -> HTTPRoute {
+        switch name {
+        case "count": .search(try search(query: query ?? "", isCount: true))
+        case "attributes": .attributes
+        default: throw nothing
         }
-        return .list(kind: kind, after: after, limit: limit, filter)
+    }
+
+    private static func search(
+        query: Substring, isCount: Bool = false, ignoring others: [String] = []
+    ) throws(Refusal) -> ActorSearch {
+        do {
+            return try ActorSearch(query: query, isCount: isCount, ignoring: others + ["access_token"])
+        } catch {
+            throw Refusal(error: error)
+        }
     }
 
     /// `command=`, and what picks the actors of a listing.
@@ -289,15 +267,15 @@ package enum HTTPRoute: Hashable {
         guard command != "cancel-message" else {
             throw Refusal(error: .badRequest("cancel-message applies to one actor; use the actor's path"))
         }
-        // A misspelt filter must not let the command reach more actors.
-        let known = ["command", "kind", "status", "older", "after", "limit", "access_token"]
-        for name in pairs.map({ String($0.prefix { $0 != "=" }) }) where !known.contains(name) {
-            throw Refusal(error: .badRequest("unknown parameter \"\(name.prefix(40))\" for a bulk command"))
+        let search = try search(query: query, ignoring: ["command"])
+        // A command changes the other sort values, so the next page could contain the same actors again.
+        guard search.sort == ActorSort(), search.filter.fields.isEmpty else {
+            throw Refusal(error: .badRequest("a bulk command does not accept sort or fields"))
         }
-        guard case .list(let kind, let after, let limit, let filter) = try listing(query: query),
-            kind != nil || !filter.statuses.isEmpty
-        else { throw Refusal(error: .badRequest("select the actors with kind= or status=")) }
-        return .steerMany(command, kind: kind, after: after, limit: limit, filter)
+        guard search.filter.isDeliberate else {
+            throw Refusal(error: .badRequest("select the actors with a filter such as kind= or status="))
+        }
+        return .steerMany(command, search)
     }
 
     /// nil for a broken escape or bytes that are not UTF-8.

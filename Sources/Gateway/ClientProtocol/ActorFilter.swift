@@ -102,8 +102,13 @@ public struct ActorFilter: Hashable, Sendable {
         olderSeconds = older.map { UInt64(clamping: $0.components.seconds) }
     }
 
-    /// Whether the filter has no condition.
-    public var selectsAll: Bool { self == ActorFilter(fields: fields) }
+    /// Whether the filter may select the actors of a bulk command. An age alone could select all of them.
+    package var isDeliberate: Bool {
+        var times = ActorFilter(fields: fields)
+        (times.olderSeconds, times.newerSeconds) = (olderSeconds, newerSeconds)
+        (times.createdAfter, times.createdBefore) = (createdAfter, createdBefore)
+        return self != times
+    }
 
     /// An actor's description with its address and some fields only; all of it if there are no fields.
     package static func cut(_ description: Payload, to fields: Set<String>) throws(ActorError) -> Payload {

@@ -41,11 +41,6 @@ extension AccessGate {
     func kindDecides(about caller: Caller, for scope: AccessScopes, at actor: ActorAddress) -> Bool {
         policy.authorizers[actor.kind.name] != nil && !caller.isAboveKinds(for: scope)
     }
-
-    /// A list shows states, and no kind is asked about each of them.
-    func scope(forListing kind: String?) -> AccessScopes {
-        policy.authorizers.keys.contains { kind == nil || $0 == kind } ? .operate : .read
-    }
 }
 
 extension Caller {

@@ -2,31 +2,20 @@ import AccessCore
 import ApusIdentifiers
 import ClientProtocol
 
-/// Lists the actors that a filter names, and steers them.
+/// Applies a management command to the actors that a filter selects.
 extension GatewayContext {
-    func list(
-        kind: String?, after: ActorAddress?, limit: Int, _ filter: ActorFilter
-    ) async throws(ActorError) -> Payload {
-        if filter == ActorFilter() { return try await service.list(kind: kind, after: after, limit: limit) }
-        return try await pick(kind: kind, after: after, limit: limit, filter).document
-    }
-
-    func pick(
-        kind: String?, after: ActorAddress?, limit: Int, _ filter: ActorFilter
+    /// The actors of a bulk command. If the caller may not give the command, the audit log records that.
+    func page(
+        _ search: ActorSearch, for steering: Steering, showing pass: AccessPass, from address: String
     ) async throws(ActorError) -> ActorPage {
-        let looksAt = filter.leavesOut ? ActorFilter.lookedAtMax : limit
-        let page = try await service.list(kind: kind, after: after, limit: looksAt)
-        return try filter.pick(from: page, limit: limit, now: service.virtualTime ?? AuditTrail.now)
-    }
-
-    /// Refuses a command for many as a whole, with a line in the audit.
-    func admit(
-        _ steering: Steering, of kind: String?, showing pass: AccessPass, from address: String
-    ) throws(ActorError) {
-        do throws(ActorError) { try access.admit(pass, for: .operate, kind: kind) } catch {
+        do throws(ActorError) {
+            return try await SearchAccess(self, pass, needing: .operate).page(search)
+        } catch  where error.group == "access" {
+            let kinds =
+                search.filter.kinds.isEmpty ? "*" : search.filter.kinds.sorted().joined(separator: ",")
             var entry = AuditTrail.Entry(
                 by: try access.caller(pass).name ?? "", from: address, command: steering.name,
-                actor: "\(kind ?? "*")/*")
+                actor: "\(kinds)/*")
             entry.error = error
             configuration.audit?.add(entry)
             throw error

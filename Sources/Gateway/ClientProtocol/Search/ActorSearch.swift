@@ -147,3 +147,17 @@ package protocol ActorSearching: Sendable {
     /// - Throws: `cluster.upgrade_pending` if some node may lack this method.
     func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult
 }
+
+extension ActorService {
+    /// The service's search index.
+    package var searching: any ActorSearching {
+        get throws(ActorError) {
+            guard let searching = self as? any ActorSearching else { throw .searchNeedsUpgrade }
+            return searching
+        }
+    }
+}
+
+extension ActorError {
+    package static let searchNeedsUpgrade = upgradePending("this search", needs: .v3)
+}
