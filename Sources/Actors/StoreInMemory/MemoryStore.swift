@@ -40,6 +40,7 @@ package final class MemoryStore: HostStore {
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
         var onCrash: [@Sendable () -> Void] = []
         var afterRecords: (@Sendable (Int) -> Void)?
+        var captured: [[UInt8]]?
     }
 
     private let live = Mutex(Live())
@@ -89,6 +90,8 @@ package final class MemoryStore: HostStore {
     package var recordCount: Int { live.withLock { $0.records } }
     /// What was written by this process.
     package var recordBytes: Int { live.withLock { $0.recordBytes } }
+    /// Returns the records since the previous call. The first call starts the capture.
+    package func captureRecords() -> [[UInt8]] { live.withLock { exchange(&$0.captured, with: []) ?? [] } }
 
     /// The item spaces of actors that any record has written to or deleted from.
     package var namedSpaces: Set<ItemSpace> { live.withLock { $0.tables.namedSpaces } }
@@ -178,6 +181,7 @@ package final class MemoryStore: HostStore {
                     live.tables.keep(record)
                     if Self.isTurn(record) { live.records += 1 }
                     live.recordBytes += record.bytes.count
+                    live.captured?.append(record.bytes)
                     kept.append(DurableMark(partition: record.partition, position: record.position))
                 }
             }

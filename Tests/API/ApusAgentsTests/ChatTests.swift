@@ -171,23 +171,6 @@ struct ChatTests {
         #expect(try await node.chat.transcript(.init(before: 4, limit: 2)).map(\.number) == [2, 3])
     }
 
-    @Test("The bytes that a message writes do not grow with the conversation")
-    func constantWrites() async throws {
-        let node = try await TestNode(model: ScriptedModel { _ in .text("Yes.") })
-        let count = ProcessInfo.processInfo.environment["APUS_CHAT_MESSAGES"].flatMap(Int.init) ?? 60
-        var sizes: [Int] = []
-        for _ in 0..<max(30, count) {
-            let before = node.living.life.store.recordBytes
-            _ = try await node.chat.prompt(Prompt(String(repeating: "x", count: 200)))
-            try await node.settle()
-            sizes.append(node.living.life.store.recordBytes - before)
-        }
-        // Single messages vary, because some of them split a database page.
-        let (early, late) = (sizes[4..<15].sorted()[5], sizes.suffix(11).sorted()[5])
-        print("message 10 writes \(early) bytes, and message \(sizes.count - 5) writes \(late)")
-        #expect(late < early + 500, "\(sizes)")
-    }
-
     @Test("A restarted run continues an answer from the transcript")
     func restart() async throws {
         let node = try await TestNode(model: ScriptedModel(.call("refund", ["value": 100]), .text("Paid.")))

@@ -7,7 +7,8 @@ enum Features {
         IdempotencyKeys.self, Orders.self, Approvals.self,
         ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Users.self, Time.self,
         Hibernation.self,
-        Expiry.self, Crashes.self, Deployments.self, Streams.self, ActionLimits.self, RunLimits.self,
+        Expiry.self, Crashes.self, Deployments.self, Streams.self, StreamedCalls.self, Traces.self,
+        ActionLimits.self, RunLimits.self,
     ]
 
     static func named(_ name: String) throws -> any Feature.Type {

@@ -75,7 +75,8 @@ struct AccessMatrixTests {
 
     /// What is asked, and which scopes open it; none: everybody may.
     static let routes: [(method: String, path: String, body: String?, scopes: Set<String>)] = [
-        ("GET", "/healthz", nil, []), ("GET", "/", nil, []), ("POST", "/cluster/admit", "{}", []),
+        ("GET", "/healthz", nil, []), ("GET", "/readyz", nil, []), ("GET", "/", nil, []),
+        ("POST", "/cluster/admit", "{}", []),
         ("POST", "/webhooks/counter/hook", "{}", []), ("GET", "/whoami", nil, anyScope),
         ("POST", "/actors/counter/a/queues/events", #"{"body":1}"#, ["operate"]),
         ("POST", "/actors/counter/a/cancel", "{}", ["cancel", "operate"]),
@@ -85,6 +86,7 @@ struct AccessMatrixTests {
         ("POST", "/backup/end", nil, ["cluster"]),
         ("GET", "/status", nil, anyScope),
         ("GET", "/cluster/map", nil, anyScope),
+        ("GET", "/busiest", nil, ["read", "operate"]),
         ("GET", "/metrics", nil, ["read", "operate"]), ("GET", "/actors", nil, ["read", "operate"]),
         ("GET", "/limits/stripe", nil, ["read", "operate"]), ("GET", "/limits", nil, ["read", "operate"]),
         ("POST", "/limits/stripe", #"{"concurrency":1}"#, ["operate"]),

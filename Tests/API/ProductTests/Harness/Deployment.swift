@@ -10,6 +10,7 @@ import Logging
 import MeshProtocol
 import MeshTransport
 import NodeAssembly
+import RecordedTraces
 import Synchronization
 import TestAids
 
@@ -29,6 +30,8 @@ final class Deployment {
         let port: Int
         let meshPort: Int
         var running: (process: Process, services: ServiceClient)?
+        /// Of the last process.
+        var tracer: RecordingTracer?
     }
 
     private final class FailureLog: Sendable { let first = Mutex<String?>(nil) }
@@ -50,6 +53,7 @@ final class Deployment {
     private let idleTimeout: Duration
     private let failures = FailureLog()
     private var slots: [Slot] = []
+    private var launches = 0
 
     /// - Parameter idleTimeout: the virtual time after which idle actors hibernate.
     init(nodes: Int, idleTimeout: Duration) throws {
@@ -73,6 +77,7 @@ final class Deployment {
     var partitionCount: Int { isCluster ? Self.clusterPartitions : 256 }
     /// The client ports of the running nodes.
     var ports: [Int] { slots.filter { $0.running != nil }.map(\.port) }
+    var tracers: [RecordingTracer] { slots.filter { $0.running != nil }.compactMap(\.tracer) }
     /// The first fatal error that a node has reported.
     var failure: String? { failures.first.withLock { $0 } }
 
@@ -112,6 +117,8 @@ final class Deployment {
     func start(_ nodes: [Int]) async throws {
         for node in nodes where slots[node].running == nil {
             let client = services.connect()
+            launches += 1
+            slots[node].tracer = launches.isMultiple(of: 2) ? RecordingTracer() : nil
             do { slots[node].running = (try await launch(slots[node], client), client) } catch {
                 throw Violation("a node restarts", "\(error)")
             }
@@ -124,6 +131,7 @@ final class Deployment {
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock
+        (configuration.settings.tracer, configuration.gateway.tracer) = (slot.tracer, slot.tracer)
         configuration.diskReserveBytes = diskReserveBytes
         if registry == nil { configuration.mcpKinds = ["subject"] }
         configuration.formatVersion = formatVersion

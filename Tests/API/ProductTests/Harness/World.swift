@@ -40,6 +40,8 @@ final class World {
     private(set) var outcomes: [String] = []
     /// If set, all nodes crash this long after the next request is sent.
     var crashDelay: Duration?
+    /// If set, `send` adds it to its requests.
+    var traceparent: String?
     private var requestCount = 0
 
     init(_ deployment: Deployment, isReference: Bool) {
@@ -97,7 +99,9 @@ final class World {
         _ method: HTTPMethod, _ path: String, _ body: String = "", idempotencyKey: String? = nil,
         token: String = Deployment.operatorToken, headers: [(String, String)] = []
     ) async throws -> Response {
-        let headers = headers + [("Idempotency-Key", idempotencyKey ?? UUID().uuidString)]
+        let headers =
+            headers + [("Idempotency-Key", idempotencyKey ?? UUID().uuidString)]
+            + (traceparent.map { [("traceparent", $0)] } ?? [])
         if ["/actors/", "/v2/", "/mcp", "/webhooks/"].contains(where: path.hasPrefix),
             let delay = crashDelay.take()
         {

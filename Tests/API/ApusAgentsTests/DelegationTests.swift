@@ -1,0 +1,114 @@
+import ApusAgents
+import ApusClient
+import ApusTesting
+import Testing
+
+private struct Team: Registry {
+    struct Manager: ChatAgent {
+        var model: any ChatModel = ScriptedModel()
+        var chatOptions = ChatOptions()
+
+        func run(_ workflow: inout Workflow<Self>) async throws {
+            try await workflow.chat(
+                model: model,
+                tools: [
+                    .agent("ask", "", kind: \Team.expert),
+                    .agent("askAnn", "", kind: \Team.expert, key: "ann"),
+                ], options: chatOptions)
+        }
+    }
+
+    struct Expert: ChatAgent {
+        var model: any ChatModel = ScriptedModel()
+
+        func run(_ workflow: inout Workflow<Self>) async throws {
+            try await workflow.chat(
+                model: model,
+                tools: [
+                    .turn("think", "") { (_, _: Int) in "More." },
+                    .workflow("wait", "") { (scope, _: Int) in try await scope.sleep("long", for: .days(3)) },
+                ])
+        }
+    }
+
+    var manager = Manager()
+    var expert = Expert()
+}
+
+@Suite("Budgets across actors", .timeLimit(.minutes(3)))
+struct DelegationTests {
+    private static let ask = ScriptedModel.Reply.call("ask", ["task": "Why?"])
+
+    private func node(
+        manager: ScriptedModel, expert: ScriptedModel, _ options: ChatOptions = ChatOptions()
+    ) async throws -> TestNode<Team> {
+        let team = Team(manager: .init(model: manager, chatOptions: options), expert: .init(model: expert))
+        return try await TestNode(team, patience: .seconds(60))
+    }
+
+    @Test func anotherActorsUsageIsChargedOnceDespiteACrash() async throws {
+        let manager = ScriptedModel(.call("askAnn", ["task": "Why?"]), .text("Done."))
+        let expert = ScriptedModel(.call("wait", ["value": 1]), .text("Because."))
+        let node = try await node(manager: manager, expert: expert)
+        _ = try await node.client.manager("m").prompt("Go")
+        try await node.settle()
+        node.crash()
+        try await node.advance(by: .days(4))
+        let exchange = try #require(try await node.client.manager("m").transcript(nil).first)
+        #expect(exchange.toolUses.map(\.output) == ["Because."])
+        let (total, share) = (exchange.answer.usage, try await node.client.expert("ann").usage())
+        #expect(share.steps == 2 && total.steps == 4 && total.attempts == 4)
+        #expect(share.totalTokens > 0 && total.totalTokens > share.totalTokens)
+    }
+
+    @Test func parallelSubAgentsShareTheStepsThatRemain() async throws {
+        let manager = ScriptedModel(Self.ask + Self.ask, .text("Done."))
+        let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
+        let node = try await node(manager: manager, expert: expert, ChatOptions(budget: Budget(steps: 8)))
+        let answer = try await node.client.manager("m").request("Go", from: \.prompts)
+        // One call of the manager leaves seven steps: three for each expert, and one for the reply.
+        #expect(expert.requests.count == 6 && manager.requests.count == 2)
+        #expect(answer.usage.steps == 8 && answer.text == "Done.")
+    }
+
+    @Test func aSubAgentCannotExceedTheCallersTokens() async throws {
+        let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
+        let options = ChatOptions(totalBudget: Budget(tokens: 600))
+        let node = try await node(manager: ScriptedModel(Self.ask, .text("Done.")), expert: expert, options)
+        let answer = try await node.client.manager("m").request("Go", from: \.prompts)
+        #expect(answer.status == .failed && answer.error?.contains("600 tokens") == true)
+        // The expert's own budget would allow 20 calls.
+        #expect((1..<19).contains(expert.requests.count))
+        #expect(answer.usage.attempts == expert.requests.count + 1)
+    }
+
+    @Test func aStopEndsTheSubAgentAndReleasesItsGrant() async throws {
+        let manager = ScriptedModel { request in
+            request.messages.last == .user("Go") ? .call("askAnn", ["task": "Why?"]) : .text("Hello.")
+        }
+        let expert = ScriptedModel(.call("wait", ["value": 1]))
+        let node = try await node(
+            manager: manager, expert: expert, ChatOptions(totalBudget: Budget(steps: 5)))
+        let chat = node.client.manager("m")
+        _ = try await chat.prompt("Go")
+        try await node.settle()
+        _ = try await chat.stop(nil)
+        try await node.settle()
+        #expect(try await node.client.expert("ann").transcript(nil).map(\.answer.status) == [.stopped])
+        #expect(try await chat.usage().steps == 2)
+        #expect(try await chat.request("Hi", from: \.prompts).text == "Hello.")
+    }
+
+    @Test func aPromptCanOnlyLowerTheBudget() async throws {
+        let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
+        let chat = try await node(manager: ScriptedModel(), expert: expert)
+        defer { withExtendedLifetime(chat) {} }
+        for (steps, used) in [(2, 2), (Int.max, 20)] {
+            let prompt = Prompt("Go", budget: Budget(steps: steps))
+            #expect(try await chat.client.expert("e").request(prompt, from: \.prompts).usage.steps == used)
+        }
+        await #expect(throws: ActorError.self) {
+            try await chat.client.expert("e").prompt(Prompt("Go", budget: Budget(tokens: -1)))
+        }
+    }
+}

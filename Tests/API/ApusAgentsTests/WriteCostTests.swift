@@ -1,0 +1,56 @@
+import ApusAgents
+import ApusClient
+import ByteCoding
+import Foundation
+import StoreInMemory
+import Testing
+
+@testable import ApusTesting
+
+@Suite("The cost of a long conversation", .timeLimit(.minutes(5)))
+struct WriteCostTests {
+    /// The bytes of records, by the kind of operation.
+    private func sizes(of records: [[UInt8]]) throws -> [String: Int] {
+        var sizes = ["total": records.reduce(0) { $0 + $1.count }]
+        for record in records {
+            for operation in try TurnBody.decode(Array(record[JournalRecord.headerBytes...])).operations {
+                var body = TurnBody(actor: nil)
+                body.append(operation)
+                let name =
+                    switch operation {
+                    case .put(let space, _, _): "put \(space)"
+                    case .delete(let space, _), .deleteRange(let space, _, _): "delete \(space)"
+                    default: String("\(operation)".prefix { $0 != "(" })
+                    }
+                sizes[name, default: 0] += body.byteCount - 1
+            }
+        }
+        return sizes
+    }
+
+    /// Single messages vary, because some of them split a database page.
+    private func medians(_ messages: ArraySlice<[String: Int]>) -> [String: Int] {
+        let names = Set(messages.flatMap(\.keys))
+        return Dictionary(
+            uniqueKeysWithValues: names.map { name in
+                (name, messages.map { $0[name] ?? 0 }.sorted()[messages.count / 2])
+            })
+    }
+
+    @Test func aLateMessageWritesNoMoreThanAnEarlyOne() async throws {
+        let node = try await TestNode(model: ScriptedModel { _ in .text("Yes.") })
+        let count = ProcessInfo.processInfo.environment["APUS_CHAT_MESSAGES"].flatMap(Int.init) ?? 60
+        let store = node.living.life.store
+        _ = store.captureRecords()
+        var messages: [[String: Int]] = []
+        for _ in 0..<max(30, count) {
+            _ = try await node.chat.prompt(Prompt(String(repeating: "x", count: 200)))
+            try await node.settle()
+            messages.append(try sizes(of: store.captureRecords()))
+        }
+        let (early, late) = (medians(messages[4..<15]), medians(messages.suffix(11)))
+        let report = late.keys.sorted().map { "\($0): \(early[$0] ?? 0) -> \(late[$0] ?? 0)" }
+        print("bytes of messages 10 and \(messages.count - 5): \(report.joined(separator: ", "))")
+        #expect(try #require(late["total"]) < #require(early["total"]) + 500)
+    }
+}
