@@ -8,7 +8,7 @@ import PartitionStore
 import TimeAndChance
 import WorkflowCore
 
-/// The claims of a partition's steps (`docs/internals/decisions/0036-flow-control.md`).
+/// The claims of a partition's steps (`docs/internals/decisions/0030-flow-control.md`).
 ///
 /// A slot cannot leak, because every claim that has one is in one of three phases. It waits for the node's
 /// capacity; or it is offered, and is removed unless its step starts soon; or its attempt runs in this epoch.
