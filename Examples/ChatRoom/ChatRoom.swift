@@ -49,7 +49,6 @@ public struct ChatRoom: DurableActor {
             guard !turn.connections(.user(to)).isEmpty else { throw ActorError("absent", "\(to) has left") }
             for user in Set([from, to]) { turn.broadcast(\.said, line, to: .user(user)) }
         }
-        public let lines = Query<[Line]> { $0.state.lines }
         public init() {}
     }
 

@@ -18,6 +18,7 @@ extension QueueOf: Shaped {
     fileprivate typealias Output = Reply
 }
 extension Event: Shaped { fileprivate typealias Output = Payload }
+extension Signal: Shaped { fileprivate typealias Output = Payload }
 
 extension KindDefinition {
     func declaration(_ look: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind {
@@ -35,11 +36,19 @@ extension KindDefinition {
                 (declared as? any Shaped).map { member(name, $0) }
             }
         }
-        return DeclaredKind(
+        let notifications = members(Definition.Events.self).map {
+            DeclaredKind.Event(name: $0.name, payload: $0.output ?? .unknown)
+        }
+        var kind = DeclaredKind(
             name: name, state: look(Definition.State.self), input: shape(Definition.Input.self),
             actions: members(Definition.Actions.self), queues: members(Definition.Queues.self),
-            events: members(Definition.Events.self).map {
-                DeclaredKind.Event(name: $0.name, payload: $0.output ?? .unknown)
-            })
+            events: notifications.filter { events.contains($0.name) })
+        if connections != nil {
+            kind.connections = DeclaredKind.Connections(
+                parameters: shape(Definition.ConnectionParameters.self),
+                presence: look(Definition.PresenceState.self),
+                signals: notifications.filter { !events.contains($0.name) })
+        }
+        return kind
     }
 }

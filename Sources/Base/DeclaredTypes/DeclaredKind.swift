@@ -21,6 +21,17 @@ package struct DeclaredKind: Hashable, Sendable {
         package init(name: String, payload: TypeShape) { (self.name, self.payload) = (name, payload) }
     }
 
+    package struct Connections: Hashable, Sendable {
+        /// The parameters of `onConnect`; nil if it takes none.
+        package var parameters: TypeShape?
+        package var presence: TypeShape
+        package var signals: [Event]
+
+        package init(parameters: TypeShape?, presence: TypeShape, signals: [Event]) {
+            (self.parameters, self.presence, self.signals) = (parameters, presence, signals)
+        }
+    }
+
     package var name: String
     package var state: TypeShape
     /// What an actor is made with; nil: nothing.
@@ -28,6 +39,8 @@ package struct DeclaredKind: Hashable, Sendable {
     package var actions: [Member]
     package var queues: [Member]
     package var events: [Event]
+    /// nil if the kind accepts no connections.
+    package var connections: Connections?
 
     package init(
         name: String, state: TypeShape, input: TypeShape?, actions: [Member], queues: [Member],

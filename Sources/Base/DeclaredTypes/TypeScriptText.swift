@@ -12,12 +12,18 @@ package enum TypeScriptText {
     private static func write(_ kind: DeclaredKind) -> String {
         var lines = ["state: \(write(kind.state, 4))"]
         if let input = kind.input { lines.append("input: \(write(input, 4))") }
-        let groups = [
+        var groups = [
             ("actions", kind.actions.filter { !$0.isStream }.map { method($0, "input") }),
             ("streams", kind.actions.filter(\.isStream).map { method($0, "input") }),
             ("queues", kind.queues.map { method($0, "body") }),
             ("events", kind.events.map { "\(quoted($0.name)): \(write($0.payload, 6))" }),
         ]
+        if let connections = kind.connections {
+            lines.append("parameters: \(connections.parameters.map { write($0, 4) } ?? "undefined")")
+            lines.append("presence: \(write(connections.presence, 4))")
+            groups.append(
+                ("signals", connections.signals.map { "\(quoted($0.name)): \(write($0.payload, 6))" }))
+        }
         for (name, members) in groups where name != "streams" || !members.isEmpty {
             lines.append(
                 members.isEmpty

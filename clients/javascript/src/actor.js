@@ -75,6 +75,14 @@ export class Actor {
     return this.#client.stream(this.#address, { type: "call", json, isReading: true }, { signal, timeoutMs })
   }
 
+  /**
+   * Opens this client's connection to the actor.
+   * @param {import("../types/index.js").ConnectionOptions} options
+   */
+  openConnection(options = {}) {
+    return this.#client.session(this.#address, options).open()
+  }
+
   /** Opens the conversation of an actor that runs an agent. */
   openChat() {
     return this.#client.chat(new Actor(this.#address, this.#client))

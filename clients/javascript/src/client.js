@@ -1,3 +1,4 @@
+import { ActorSession } from "./actor-session.js"
 import { Actor } from "./actor.js"
 import { Address } from "./address.js"
 import { Chat } from "./chat.js"
@@ -27,6 +28,8 @@ export class Client {
   #world
   /** By the JSON of their addresses. @type {Map<string, Observation>} */
   #observations = new Map()
+  /** The open connections to actors. @type {Set<ActorSession>} */
+  #sessions = new Set()
   #unwatchPage = () => {}
   #cancelOffline = () => {}
   #isLosing = false
@@ -110,6 +113,7 @@ export class Client {
   /** Ends the client: what waits for a reply is rejected, and no more events come. */
   close() {
     if (this.#status === "closed") return
+    for (const session of [...this.#sessions]) void session.close()
     this.#unwatchPage()
     this.#cancelOffline()
     this.#connections.close()
@@ -151,6 +155,16 @@ export class Client {
       this.#beginRequest(timeoutMs)
       return this.#dispatcher.stream(address, operation, { timeoutMs, signal: cancellation, after }, caller)
     }, { signal, after })
+  }
+
+  /**
+   * For `Actor` and `useConnection`: a connection that is not open yet.
+   * @param {Address} address
+   * @param {import("../types/index.js").ConnectionOptions} options
+   */
+  session(address, options) {
+    const host = { world: this.#world, open: this.#sessions, isConnected: () => this.#status === "connected" }
+    return new ActorSession(new Actor(address, this), options, host)
   }
 
   /** For `Actor`. @param {Actor} actor */

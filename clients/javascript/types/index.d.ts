@@ -22,6 +22,11 @@ export type Kind = {
   /** From the body of a message to the reply of who completes it. */
   queues?: Record<string, (body: any) => unknown>
   events?: Record<string, unknown>
+  /** The parameters of `onConnect`. */
+  parameters?: unknown
+  /** The presence of one user. */
+  presence?: unknown
+  signals?: Record<string, unknown>
 }
 
 type IsAny<Type> = 0 extends 1 & Type ? true : false
@@ -53,6 +58,8 @@ export type EventName<Type> = Names<Part<Type, "events">>
 export type EventPayload<Type, Name> = Payload<Part<Type, "events">, Name>
 /** The input with which an actor is created. */
 export type InputOf<Type> = Part<Type, "input">
+export type SignalName<Type> = Names<Part<Type, "signals">>
+export type SignalPayload<Type, Name> = Payload<Part<Type, "signals">, Name>
 
 export type Status = "idle" | "connecting" | "connected" | "disconnected" | "denied" | "closed"
 
@@ -135,6 +142,61 @@ export type StreamEvent<Value = any> = { offset: string } & (
   | { type: "abandoned"; attempt: number; reason: "failed" | "interrupted" | "cancelled" | "rewound" }
   | { type: "end"; status: "finished" | "failed" | "cancelled" | "destroyed"; message?: string }
 )
+
+export interface ConnectionOptions<Type = any> {
+  /** The parameters of the actor's `onConnect`. */
+  parameters?: Part<Type, "parameters">
+  /** Whether to receive the presence of the actor's users. The default is true. */
+  presence?: boolean
+}
+
+export interface ConnectionState<Type = any> {
+  /** A lost socket or a failover does not change the status; use `client.online` to show those. */
+  status: "connecting" | "connected" | "closed"
+  /** The ID under which the actor knows this connection. */
+  id: string | undefined
+  /** The user that the actor assigned to this connection. */
+  user: string | undefined
+  /** The presence of each user. The map is replaced on each change. */
+  presence: ReadonlyMap<string, Part<Type, "presence">>
+  /** Why the connection was rejected or closed, or why it is connecting again. */
+  error: Error | ApusError | undefined
+}
+
+/** The connection that sent a signal; undefined if the actor sent it. */
+export type SignalSender = { id: string; user: string } | undefined
+
+/**
+ * This client's session at one actor. It survives lost sockets and failovers, and receives each event once.
+ *
+ * The methods that add a handler return a function that removes it.
+ */
+export interface Connection<Type = any> {
+  /** The actor. Its actions see this connection as `turn.connection`. */
+  readonly actor: Actor<Type>
+  /** An immutable snapshot, which is replaced on each change. */
+  readonly state: ConnectionState<Type>
+  /** Resolves when the actor has accepted the connection, and rejects with the error of `onConnect`. */
+  readonly ready: Promise<void>
+  subscribe(listener: (state: ConnectionState<Type>) => void): () => void
+  /** Handles an event. Add handlers before you await `ready`, or you miss the events of `onConnect`. */
+  on<Name extends EventName<Type>>(
+    event: Name, handler: (payload: EventPayload<Type, Name>) => void,
+  ): () => void
+  /** Handles a signal. The node does not check the payloads that other clients send. */
+  onSignal<Name extends SignalName<Type>>(
+    signal: Name, handler: (payload: SignalPayload<Type, Name>, sender: SignalSender) => void,
+  ): () => void
+  /** Calls the handler when events may have been missed. Read the actor's state again to catch up. */
+  onGap(handler: () => void): () => void
+  /**
+   * Sends a signal to the other connections. Resolves to false if the actor is unreachable, and rejects if
+   * the signal is unknown or exceeds a limit.
+   */
+  signal<Name extends SignalName<Type>>(signal: Name, payload: SignalPayload<Type, Name>): Promise<boolean>
+  /** Ends the connection. Closing the client or the page also ends it. */
+  close(): Promise<void>
+}
 
 /** A conversation with an agent. It follows the actor only while it has subscribers. */
 export interface Chat {
@@ -261,6 +323,11 @@ export interface Actor<Type = any> {
    * The last event has the type `end`.
    */
   readStream<Value = any>(name: string, options?: ReadStreamOptions): Stream<StreamEvent<Value>>
+  /**
+   * Opens this client's connection to the actor, and creates the actor if necessary. A client has one
+   * connection to each actor, so a second call replaces the first connection.
+   */
+  openConnection(options?: ConnectionOptions<Type>): Connection<Type>
   /** Opens the conversation of an actor that runs an agent. */
   openChat(): Chat
   /** Makes the actor if it is absent; the input is used only then. Returns whether it was made now. */

@@ -1,6 +1,7 @@
 import type {
-  Actor, ApusError, Chat, ChatState, Client, ClientOptions, Description, EventName, EventPayload, InputOf,
-  KindName, KindOf, ListenerOptions, Run, Status, SteeringOptions, SteeringOutcome,
+  Actor, ApusError, Chat, ChatState, Client, ClientOptions, Connection, ConnectionOptions, ConnectionState,
+  Description, EventName, EventPayload, InputOf, KindName, KindOf, ListenerOptions, Run, SignalName,
+  SignalPayload, SignalSender, Status, SteeringOptions, SteeringOutcome,
 } from "./index.js"
 
 export { ApusError, createClient } from "./index.js"
@@ -102,6 +103,30 @@ export interface AgentOptions<Registry = any> {
 
 export type AgentUse = ChatState & Pick<Chat, "send" | "stop" | "approve" | "loadOlder">
 
+export interface UseConnectionOptions<Registry = any, Name extends KindName<Registry> = any>
+  extends ConnectionOptions<KindOf<Registry, Name>> {
+  /** The kind of the actor. */
+  name: Name
+  key: string | readonly string[]
+  /** If false, the hook does not connect. */
+  enabled?: boolean
+}
+
+/** The members whose names start with `use` are hooks, so call them in every render. */
+export interface ConnectionUse<Kind = any> extends ConnectionState<Kind> {
+  /** Null if the hook is disabled or the address is invalid. */
+  actor: Actor<Kind> | null
+  signal: Connection<Kind>["signal"]
+  useEvent<Name extends EventName<Kind>>(
+    event: Name, handler: (payload: EventPayload<Kind, Name>) => void,
+  ): void
+  useSignal<Name extends SignalName<Kind>>(
+    signal: Name, handler: (payload: SignalPayload<Kind, Name>, sender: SignalSender) => void,
+  ): void
+  /** Calls the handler when events may have been missed. */
+  useGap(handler: () => void): void
+}
+
 export interface Hooks<Registry = any> {
   client: Client<Registry>
   /** Uses an actor for as long as the component is there. It comes into being if it is absent. */
@@ -114,6 +139,10 @@ export interface Hooks<Registry = any> {
   ): ActorStateUse<KindOf<Registry, Name>>
   /** Follows a conversation with an agent, and streams its answers. */
   useAgent(agent: AgentOptions<Registry>): AgentUse
+  /** Stays connected to an actor while the component is mounted. Equal options share one connection. */
+  useConnection<Name extends KindName<Registry>>(
+    actor: UseConnectionOptions<Registry, Name>,
+  ): ConnectionUse<KindOf<Registry, Name>>
   /** Shows how a run stands while it goes on, and steers it. Neither wakes nor creates the actor. */
   useWorkflow<Name extends KindName<Registry>>(
     workflow: WorkflowOptions<Registry, Name>,
@@ -140,5 +169,7 @@ export function useActor(actor: ActorOptions): ActorUse
 export function useActorState(actor: WorkflowOptions): ActorStateUse
 /** `useAgent` for nodes that are reached at the page's own host. */
 export function useAgent(agent: AgentOptions): AgentUse
+/** `useConnection` for nodes that are reached at the page's own host. */
+export function useConnection(actor: UseConnectionOptions): ConnectionUse
 /** `useWorkflow` for nodes that are reached at the page's own host. */
 export function useWorkflow(workflow: WorkflowOptions): WorkflowUse

@@ -16,6 +16,27 @@ type Shop = {
     events: { changed: number }
   }
   order: { input: { total: number } }
+  room: {
+    parameters: { name: string }
+    presence: { away: boolean }
+    events: { said: string }
+    signals: { typing: boolean }
+  }
+}
+
+export function Connected() {
+  const { client, useConnection } = createApus<Shop>()
+  const room = useConnection({ name: "room", key: "a", parameters: { name: "ada" } })
+  room.useEvent("said", text => text.trim())
+  room.useSignal("typing", (isTyping, sender) => void (isTyping && sender?.user.trim()))
+  // @ts-expect-error the payload is a boolean
+  void room.signal("typing", "yes")
+  // @ts-expect-error an event is not a signal
+  client.actor("room", "a").openConnection({ parameters: { name: "ada" } }).onSignal("said", () => {})
+  // @ts-expect-error the name is a string
+  useConnection({ name: "room", key: "a", parameters: { name: 7 } })
+  const isAway: boolean | undefined = room.presence.get("ada")?.away
+  return isAway
 }
 
 export async function typed() {
