@@ -6,7 +6,8 @@
 #   kubectl -n apus wait --for=condition=complete job/apus-init --timeout=5m
 #
 # Every request needs a token; `kubectl -n apus exec apus-0 -- apus tokens create --may call` makes one for a
-# client. The policy lets only pods with the label apus.client=true to the port.
+# client. The network policy admits only pods that have the label apus.client=true, in any namespace, and
+# the pods of namespaces that have that label.
 
 apiVersion: v1
 kind: Service
@@ -59,7 +60,11 @@ spec:
         - {port: 7420}
         - {port: 7430}
     - from:
-        - podSelector:
+        # Without a namespace selector, a pod selector matches only this namespace.
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels: {apus.client: "true"}
+        - namespaceSelector:
             matchLabels: {apus.client: "true"}
       ports:
         - {port: 7420}
@@ -74,9 +79,8 @@ spec:
   replicas: 3
   # All at once: after a power cut no node waits for one that needs it.
   podManagementPolicy: Parallel
-  # One after the other, each when the one before serves again.
+  # One pod at a time, each when the previous one is ready, and so has its replicas in sync.
   updateStrategy: {type: RollingUpdate}
-  minReadySeconds: 10
   selector:
     matchLabels: {app: apus}
   template:
@@ -108,6 +112,9 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
             - name: APUS_OPERATOR_TOKEN
               valueFrom:
                 secretKeyRef: {name: apus-operator, key: token}
@@ -119,7 +126,8 @@ spec:
             - {name: APUS_LISTEN, value: "0.0.0.0:7420"}
             - {name: APUS_MESH, value: "0.0.0.0:7430"}
             - {name: APUS_ADVERTISE, value: "$(POD_NAME).apus-nodes:7430"}
-            - {name: APUS_ADVERTISE_CLIENTS, value: "$(POD_NAME).apus-nodes:7420"}
+            # Clients connect to an actor's owner directly, also from other namespaces.
+            - {name: APUS_ADVERTISE_CLIENTS, value: "$(POD_NAME).apus-nodes.$(POD_NAMESPACE).svc:7420"}
           ports:
             - {name: clients, containerPort: 7420}
             - {name: mesh, containerPort: 7430}
@@ -134,9 +142,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Clients are sent to nodes that serve.
+          # Updates and evictions wait until a restarted node has its replicas in sync.
           readinessProbe:
-            httpGet: {path: /healthz, port: clients}
+            httpGet: {path: /readyz, port: clients}
             periodSeconds: 2
             timeoutSeconds: 2
           # Others hear of the pod's end at the same time as the pod: new connections come for some seconds.
