@@ -34,7 +34,7 @@ chaos = export CHAOS_IN=$(1) CHAOS_DIR=$${CHAOS_DIR:-/tmp/apus-chaos-$(1)}; \
 
 .DEFAULT_GOAL := help
 .PHONY: help deps run test lint bench bench-compare bench-peers fuzz guide dist reference format clean
-.PHONY: test-fast test-model test-upgrade test-product soak api-check docs
+.PHONY: test-inspector test-fast test-model test-upgrade test-product soak api-check docs
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down chaos chaos-local deploy-check check-apple
 
 help: ## List the targets
@@ -69,6 +69,11 @@ soak: ## Check that disk and memory level off on three nodes with kills (MINUTES
 	@./Scripts/install-missing procps python3 $(if $(PROGRAMS),,$(DEBIAN_PACKAGES))
 	$(if $(PROGRAMS),,for product in announced apus; do swift build -c release --product $$product || exit 1; done)
 	Tests/Soak/soak.py $(or $(PROGRAMS),.build/release) --minutes $(MINUTES) $(if $(RATE),--rate $(RATE))
+
+test-inspector: deps ## Perform an operator's tasks in the inspector, in Chromium
+	@for product in announced chat-node outside-world steered-shop; do \
+		swift build --product $$product || exit 1; done
+	clients/javascript/run-tests .build/debug test/inspector/operator.browser.js
 
 test-model: deps ## Run a tool loop against a small real model in llama.cpp (downloads about 500 MB)
 	@./Scripts/install-missing curl python3-venv

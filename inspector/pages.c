@@ -15,6 +15,9 @@ static const unsigned char index_html[] = {
 static const unsigned char actor_chat_js[] = {
 #embed "pages/inspector/actor-chat.js"
 };
+static const unsigned char actor_connections_js[] = {
+#embed "pages/inspector/actor-connections.js"
+};
 static const unsigned char actor_database_js[] = {
 #embed "pages/inspector/actor-database.js"
 };
@@ -24,8 +27,23 @@ static const unsigned char actor_events_js[] = {
 static const unsigned char actor_facts_js[] = {
 #embed "pages/inspector/actor-facts.js"
 };
+static const unsigned char actor_limits_js[] = {
+#embed "pages/inspector/actor-limits.js"
+};
+static const unsigned char actor_list_js[] = {
+#embed "pages/inspector/actor-list.js"
+};
 static const unsigned char actor_page_js[] = {
 #embed "pages/inspector/actor-page.js"
+};
+static const unsigned char actor_queues_js[] = {
+#embed "pages/inspector/actor-queues.js"
+};
+static const unsigned char actor_relations_js[] = {
+#embed "pages/inspector/actor-relations.js"
+};
+static const unsigned char actor_streams_js[] = {
+#embed "pages/inspector/actor-streams.js"
 };
 static const unsigned char apus_actor_js[] = {
 #embed "pages/inspector/apus/actor.js"
@@ -132,6 +150,9 @@ static const unsigned char dialog_js[] = {
 static const unsigned char dom_js[] = {
 #embed "pages/inspector/dom.js"
 };
+static const unsigned char filter_js[] = {
+#embed "pages/inspector/filter.js"
+};
 static const unsigned char folding_js[] = {
 #embed "pages/inspector/folding.js"
 };
@@ -171,6 +192,9 @@ static const unsigned char operation_details_js[] = {
 static const unsigned char parts_js[] = {
 #embed "pages/inspector/parts.js"
 };
+static const unsigned char poll_js[] = {
+#embed "pages/inspector/poll.js"
+};
 static const unsigned char problem_list_js[] = {
 #embed "pages/inspector/problem-list.js"
 };
@@ -180,14 +204,14 @@ static const unsigned char problems_js[] = {
 static const unsigned char route_js[] = {
 #embed "pages/inspector/route.js"
 };
-static const unsigned char scan_js[] = {
-#embed "pages/inspector/scan.js"
-};
 static const unsigned char schema_form_js[] = {
 #embed "pages/inspector/schema-form.js"
 };
 static const unsigned char sentence_js[] = {
 #embed "pages/inspector/sentence.js"
+};
+static const unsigned char session_js[] = {
+#embed "pages/inspector/session.js"
 };
 static const unsigned char statuses_js[] = {
 #embed "pages/inspector/statuses.js"
@@ -223,10 +247,16 @@ static const unsigned char words_js[] = {
 static const struct apus_page pages[] = {
     PAGE("/", HTML, index_html),
     PAGE("/inspector/actor-chat.js", SCRIPT, actor_chat_js),
+    PAGE("/inspector/actor-connections.js", SCRIPT, actor_connections_js),
     PAGE("/inspector/actor-database.js", SCRIPT, actor_database_js),
     PAGE("/inspector/actor-events.js", SCRIPT, actor_events_js),
     PAGE("/inspector/actor-facts.js", SCRIPT, actor_facts_js),
+    PAGE("/inspector/actor-limits.js", SCRIPT, actor_limits_js),
+    PAGE("/inspector/actor-list.js", SCRIPT, actor_list_js),
     PAGE("/inspector/actor-page.js", SCRIPT, actor_page_js),
+    PAGE("/inspector/actor-queues.js", SCRIPT, actor_queues_js),
+    PAGE("/inspector/actor-relations.js", SCRIPT, actor_relations_js),
+    PAGE("/inspector/actor-streams.js", SCRIPT, actor_streams_js),
     PAGE("/inspector/apus/actor.js", SCRIPT, apus_actor_js),
     PAGE("/inspector/apus/address.js", SCRIPT, apus_address_js),
     PAGE("/inspector/apus/atlas.js", SCRIPT, apus_atlas_js),
@@ -262,6 +292,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/commands.js", SCRIPT, commands_js),
     PAGE("/inspector/dialog.js", SCRIPT, dialog_js),
     PAGE("/inspector/dom.js", SCRIPT, dom_js),
+    PAGE("/inspector/filter.js", SCRIPT, filter_js),
     PAGE("/inspector/folding.js", SCRIPT, folding_js),
     PAGE("/inspector/graph-layout.js", SCRIPT, graph_layout_js),
     PAGE("/inspector/graph.js", SCRIPT, graph_js),
@@ -275,12 +306,13 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/node.js", SCRIPT, node_js),
     PAGE("/inspector/operation-details.js", SCRIPT, operation_details_js),
     PAGE("/inspector/parts.js", SCRIPT, parts_js),
+    PAGE("/inspector/poll.js", SCRIPT, poll_js),
     PAGE("/inspector/problem-list.js", SCRIPT, problem_list_js),
     PAGE("/inspector/problems.js", SCRIPT, problems_js),
     PAGE("/inspector/route.js", SCRIPT, route_js),
-    PAGE("/inspector/scan.js", SCRIPT, scan_js),
     PAGE("/inspector/schema-form.js", SCRIPT, schema_form_js),
     PAGE("/inspector/sentence.js", SCRIPT, sentence_js),
+    PAGE("/inspector/session.js", SCRIPT, session_js),
     PAGE("/inspector/statuses.js", SCRIPT, statuses_js),
     PAGE("/inspector/style.css", STYLE, style_css),
     PAGE("/inspector/timeline.js", SCRIPT, timeline_js),

@@ -6,6 +6,7 @@ struct Showroom: Registry {
     let order = CustomerOrder()
     let shipment = Shipment()
     let mailer = Mailer()
+    let export = Export()
 }
 
 /// Is charged, shipped by child runs, and confirmed by mail.
@@ -18,6 +19,11 @@ struct CustomerOrder: DurableActor {
     struct State: DurableState {
         var customer = ""
         var cents = 0
+    }
+
+    struct SearchAttributes: Declarations {
+        let customer = SearchAttribute { $0.customer }
+        let cents = SearchAttribute { $0.cents }
     }
 
     static let progress = DurableStream<String>("progress")
@@ -84,6 +90,15 @@ struct Mailer: DurableActor {
                     return LoopStep<Int>.done(0)
                 }
             } catch is StepFailure {}
+        }
+    }
+}
+
+/// Holds the only slot of a limit for a day, so that a second export waits for it.
+struct Export: DurableActor {
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.step("write", limit: .concurrency("exports", 1), timeout: nil) {
+            try await Task.sleep(for: .days(1))
         }
     }
 }

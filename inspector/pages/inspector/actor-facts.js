@@ -5,10 +5,11 @@ import { json } from "./json-view.js"
 import { ask } from "./node.js"
 import { actorLink, factList } from "./parts.js"
 import { link } from "./route.js"
+import { may } from "./session.js"
 import { View } from "./view.js"
 import { clock, count } from "./words.js"
-
-const relatedMax = 50
+import "./actor-connections.js"
+import "./actor-streams.js"
 
 /**
  * What an actor is and has, besides its run. Properties: `actor` as its node describes it; `command(name,
@@ -17,8 +18,6 @@ const relatedMax = 50
 export class ActorFacts extends View {
   /** @type {any} */
   actor
-  /** The run's history. @type {readonly any[] | undefined} */
-  entries
   /** @type {(name: string, values: object) => void} */
   command = () => {}
   /** @type {any} */
@@ -47,14 +46,14 @@ export class ActorFacts extends View {
       h("section", h("h2", "State"), json(state)),
       input !== undefined && h("section", h("h2", "Input"), json(input)),
       run?.output !== undefined && h("section", h("h2", "Result"), json(run.output)),
-      h("section", h("h2", "Queued messages"), this.#queues(),
-        h("button", { onclick: () => this.command("send", {}) }, "Send a message…")),
       undelivered && h("section", h("h2", "Undelivered messages"),
         h("p.error", `${count(undelivered.count)} could not be delivered. The most recent:`),
         undelivered.last.map(({ at, to, queue, body, error }) => h("div.lost",
           h("p", `${clock(at, now)}, to `, actorLink(to), `, queue “${queue}”: `, h("b", error)),
           json(body)))),
-      this.#schedules(now), this.#related(),
+      this.#schedules(now),
+      h("actor-connections", { key: "connections", ".actor": this.actor }),
+      h("actor-streams", { key: "streams", ".actor": this.actor }),
       h("section", h("h2", "Placement"), factList([
         ["Location", this.#home],
         ["In memory", awake ? "yes" : "no (hibernated)"],
@@ -73,26 +72,10 @@ export class ActorFacts extends View {
       h("ul.log", this.actor.schedules.map(({ name, action, comes, timeZone, next }) => h("li",
         h("b", name),
         ` calls ${action} (${[comes, timeZone].filter(Boolean).join(", ")}), next at ${clock(next, now)} `,
-        h("button.quiet", {
+        may("operate") && h("button.quiet", {
           "aria-label": `Cancel schedule ${name}`,
           onclick: () => this.command("unschedule", { schedule: name }),
         }, "Cancel…")))))
-  }
-
-  /** The actors that the run has called, started or sent messages to. */
-  #related() {
-    const targets = [...new Set((this.entries ?? []).flatMap(entry => entry.to ?? []))]
-    return targets.length > 0 && h("section", h("h2", "Child runs and called actors"),
-      h("ul.log", targets.slice(-relatedMax).map(target => h("li", actorLink(target))),
-        targets.length > relatedMax
-          && h("li.quiet", `and ${count(targets.length - relatedMax)} earlier ones`)))
-  }
-
-  #queues() {
-    const queues = Object.entries(this.actor.queues)
-    if (queues.length === 0) return h("p.quiet", "None.")
-    return h("table", h("tbody", queues.map(([name, waiting]) =>
-      h("tr", h("th", { scope: "row" }, name), h("td.number", count(Number(waiting)))))))
   }
 }
 

@@ -1,13 +1,15 @@
+import { waitsForLimit } from "./actor-limits.js"
 import { commands, fits } from "./commands.js"
 import { openCommand } from "./command-dialog.js"
 import { h } from "./dom.js"
 import { menu } from "./menu.js"
 import { ask, askTypes, client } from "./node.js"
 import { details, isRewindable } from "./operation-details.js"
-import { actorLink, badge } from "./parts.js"
+import { actorLink, attributeLinks, badge } from "./parts.js"
 import { link, requestPath, toActor } from "./route.js"
 import { typesOf } from "./schema-form.js"
 import { explain } from "./sentence.js"
+import { may } from "./session.js"
 import { groupOf } from "./statuses.js"
 import { buildTree } from "./tree.js"
 import { View } from "./view.js"
@@ -16,18 +18,20 @@ import "./actor-chat.js"
 import "./actor-database.js"
 import "./actor-events.js"
 import "./actor-facts.js"
+import "./actor-queues.js"
+import "./actor-relations.js"
 import "./graph.js"
 import "./timeline.js"
 
 const views = {
-  "": "Timeline", graph: "Graph", chat: "Conversation", state: "State", events: "Events",
-  database: "Database",
+  "": "Timeline", graph: "Graph", chat: "Conversation", state: "State", queues: "Queues",
+  related: "Related", events: "Events", database: "Database",
 }
 
 const stepChoicesMax = 500
 
 /** What lets a run go on that waits for people. */
-const helps = ["send", "recover", "resume", "release"]
+const helps = ["send", "recover", "retry", "resume", "release"]
 
 /** An actor and its run. Properties: `kind`, `key`, `query` of the URL, which says what part is shown. */
 export class ActorPage extends View {
@@ -107,7 +111,7 @@ export class ActorPage extends View {
       h("nav.tabs", { "aria-label": "Views of the actor" }, tabs.map(([name, text]) => h("a", {
         href: toActor(this, { ...this.query, view: name, run: "" }),
         "aria-current": name === view && "page",
-      }, text, name === "state" && waiting(actor)))),
+      }, text, name === "queues" && waiting(actor)))),
       this.#part(view, actor),
     ]
   }
@@ -115,19 +119,23 @@ export class ActorPage extends View {
   #absent(isKnown) {
     if (!isKnown) return h("p.lead", "Loading…")
     return [h("p.lead", "This actor does not exist. Its first call creates it."),
-      h("p.buttons", h("button.main", { onclick: () => this.#begin("create") }, "Create…"))]
+      may("call") && h("p.buttons", h("button.main", { onclick: () => this.#begin("create") }, "Create…"))]
   }
 
   /** What the run waits for, and what can be done. */
   #head(title, actor, error) {
     const status = actor.run?.status
     const said = explain(actor, this.#sight.entries ?? [], Date.now())
-    const offers = said.offers.filter(name => name.startsWith("send:") || fits(name, status))
+    const isPossible = name => may(commands[name].isCall ? "call" : "operate")
+      && (fits(name, status) || name === "retry" && said.offers.includes(name))
+    const offers = said.offers.filter(offer => isPossible(offer.split(":")[0]))
     const others = Object.keys(commands).filter(name =>
-      fits(name, status) && !offers.some(offer => offer.startsWith(name)))
+      isPossible(name) && !offers.some(offer => offer.startsWith(name)))
     return h("header.head", { class: groupOf(status) },
-      h("div.title", badge(status), title),
+      h("div.title", badge(status), title, attributeLinks(actor.attributes, 8),
+        actor.parent && h("span.attribute", h("small", "child of"), " ", actorLink(actor.parent))),
       h("p.lead", h("b", said.text), " ", said.end, said.to && [" ", actorLink(said.to)]),
+      waitsForLimit(actor.run) && h("actor-limits", { ".actor": actor }),
       said.detail && h("p.error", said.detail),
       error && client.online && h("p.notice", "This page is not updating: ", error.message),
       h("div.buttons", offers.map(name => this.#offer(name)),
@@ -146,9 +154,9 @@ export class ActorPage extends View {
   #part(view, actor) {
     const command = (name, values) => this.#begin(name, values)
     if (view === "chat") return h("actor-chat", { tabindex: 0, ".actor": this.actor })
-    if (view === "state") {
-      return h("actor-facts", { ".actor": actor, ".entries": this.#sight.entries, ".command": command })
-    }
+    if (view === "state") return h("actor-facts", { tabindex: 0, ".actor": actor, ".command": command })
+    if (view === "queues") return h("actor-queues", { tabindex: 0, ".actor": actor, ".command": command })
+    if (view === "related") return h("actor-relations", { ".actor": actor, ".entries": this.#sight.entries })
     if (view === "events") return h("actor-events", { ".actor": this.actor })
     if (view === "database") return h("actor-database", { ".actor": this.actor })
     const select = at => location.replace(toActor(this, { ...this.query, at }))
@@ -159,7 +167,7 @@ export class ActorPage extends View {
         view === "graph" ? h("div.graph", h("run-graph", props)) : h("run-timeline", props)),
       chosen && h("aside", { "aria-label": "Operation" },
         h("button.close", { "aria-label": "Close", onclick: () => select("") }, "✕"),
-        details(chosen, Date.now(), this.query.run ? undefined : command)))
+        details(chosen, Date.now(), this.query.run || !may("operate") ? undefined : command)))
   }
 
   /** The way to the run before this one, and back. */

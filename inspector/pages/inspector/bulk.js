@@ -1,89 +1,120 @@
-import { commands, fits } from "./commands.js"
+import { commands, statusesFor } from "./commands.js"
 import { openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
-import { client } from "./node.js"
+import { ask } from "./node.js"
 import { check } from "./parts.js"
 import { addressOf, toActor } from "./route.js"
+import { userName } from "./session.js"
 import { count, several } from "./words.js"
 
-/** So many commands are under way at a time. */
-const width = 4
+/** The node applies the command to this many runs per request. */
+const pageSize = 100
+const sampleSize = 5
 
 /**
- * Confirms a command for many actors, applies it, and shows the progress. At the end, the window receives
- * the event `bulk-finished`.
+ * Confirms a command for all runs that match a filter, applies it, and shows the progress.
  * @param {string} name of the command
- * @param {any[]} rows descriptions of the actors
- * @param {(actor: any) => boolean} isSelected checks an actor's current description before the command
- * @param {boolean} isComplete whether `rows` has every actor that matches
+ * @param {URLSearchParams} selected the filter, which is narrowed to the statuses that the command changes
  */
-export function openBulk(name, rows, isSelected, isComplete) {
+export function openBulk(name, selected) {
   const command = commands[name]
   const [verb] = command.title.split(" ")
-  const wanted = rows.filter(row => fits(name, row.run?.status))
-  const typed = { by: person.name, reason: "", rollback: false }
-  const progress = { changed: 0, same: 0, failed: /** @type {{ row: any, message: string }[]} */ ([]) }
+  const filter = new URLSearchParams(selected)
+  filter.delete("status")
+  for (const status of statusesFor(name, selected)) filter.append("status", status)
+  const typed = { by: userName() ?? person.name, reason: "", rollback: false }
+  const progress = { changed: 0, same: 0, failed: /** @type {any[]} */ ([]) }
+  /** @type {{ total?: number, sample: any[], error?: string }} */
+  const match = { sample: [] }
   let phase = /** @type {"asking" | "working" | "over"} */ ("asking")
 
-  const one = async row => {
-    const actor = client.actor(row.kind, row.key)
-    try {
-      const current = await actor.get()
-      const applies = fits(name, current.run?.status) && isSelected(current)
-      const outcome = applies && await command.perform(actor, typed)
-      if (outcome?.changed) progress.changed++
-      else progress.same++
-    } catch (error) { progress.failed.push({ row, message: error.message }) }
-    dialog.draw()
-  }
   const begin = async () => {
-    if (phase !== "asking") return
+    if (phase !== "asking" || !match.total) return
     phase = "working"
-    person.name = typed.by
-    const left = wanted.values()
-    const work = async () => {
-      for (const row of left) {
-        if (phase === "over") return
-        await one(row)
+    if (!userName()) person.name = typed.by
+    dialog.draw()
+    try {
+      for await (const results of apply(name, filter, typed)) {
+        progress.failed.push(...results.filter(({ error }) => error))
+        progress.changed += results.filter(({ changed }) => changed).length
+        progress.same += results.filter(({ changed }) => changed === false).length
+        dialog.draw()
+        if (phase !== "working") break
       }
-    }
-    await Promise.all(Array.from({ length: width }, work))
+    } catch (error) { match.error = `The command stopped early: ${error.message}` }
     phase = "over"
     dialog.draw()
-    dispatchEvent(new Event("bulk-finished"))
+    dispatchEvent(new Event("command-finished"))
   }
 
+  const dialog = openDialog(close => [
+    h("h2", match.total === undefined ? `${verb} runs` : `${verb} ${several(match.total, "run")}`),
+    phase === "asking" ? question(name, match, typed) : report(progress, match.total ?? 0, close),
+    match.error && h("p.error", { role: "alert" }, match.error),
+    h("p.buttons",
+      h("button", { type: "button", onclick: close }, phase === "working" ? "Stop" : "Close"),
+      phase === "asking" && Boolean(match.total)
+        && h("button", { class: command.isGrave ? "grave" : "main" }, `${verb} ${count(match.total ?? 0)}`)),
+  ], { submit: begin, closed: () => { phase = "over" } })
+
+  Promise.all([ask(`actors/count?${filter}`),
+    ask(`actors?${filter}&fields=createdAt&limit=${sampleSize}`)]).then(
+    ([counted, listed]) => Object.assign(match, { total: counted.count, sample: listed.actors }),
+    error => { match.error = `Cannot count the runs: ${error.message}` },
+  ).finally(dialog.draw)
+}
+
+/**
+ * Yields the outcomes of each page.
+ * @param {string} name
+ * @param {URLSearchParams} filter
+ * @param {object} body
+ */
+async function* apply(name, filter, body) {
+  const search = new URLSearchParams([...filter, ["command", name], ["limit", String(pageSize)]])
+  for (let more = true; more;) {
+    const page = await ask(`actors?${search}`, { method: "POST", body })
+    yield page.actors
+    search.set("after", page.next)
+    more = page.more
+  }
+}
+
+/**
+ * @param {string} name
+ * @param {{ total?: number, sample: any[] }} match
+ * @param {Record<string, any>} typed
+ */
+function question(name, { total, sample }, typed) {
   const field = (part, label) => h("label", label, h("input", {
     value: typed[part], autocomplete: "off", oninput: event => { typed[part] = event.target.value },
   }))
-  const question = () => [
-    h("p", command.says),
-    !isComplete && h("p.notice", "More runs may match. This command applies only to the runs loaded so far."),
-    h("ul.sample", wanted.slice(0, 5).map(row => h("li", addressOf(row))),
-      wanted.length > 5 && h("li", `and ${count(wanted.length - 5)} more`)),
+  const others = (total ?? 0) - sample.length
+  return [
+    h("p", commands[name].says),
+    h("ul.sample", sample.map(actor => h("li", addressOf(actor))),
+      others > 0 && h("li", `and ${count(others)} more`),
+      !total && h("li", total === 0 ? "The command applies to none of the matching runs." : "Counting…")),
     name === "cancel" && check(typed.rollback, checked => { typed.rollback = checked },
       "Compensate completed steps first"),
-    field("reason", "Reason (stored with each run)"), field("by", "Your name (stored with each run)"),
+    field("reason", "Reason (stored with each run)"),
+    !userName() && field("by", "Your name (stored with each run)"),
   ]
-  const report = close => {
-    const { changed, same, failed } = progress
-    const done = changed + same + failed.length
-    return [
-      h("progress", { value: done, max: wanted.length, "aria-label": "Progress" }),
-      h("p", { role: "status" }, `${count(done)} of ${count(wanted.length)}: ${count(changed)} changed, `,
-        `${count(same)} unchanged, ${count(failed.length)} failed.`),
-      h("ul.failures", failed.slice(0, 200).map(({ row, message }) => h("li",
-        h("a", { href: toActor(row), onclick: close }, addressOf(row)),
-        `: ${message}`))),
-    ]
-  }
-  const dialog = openDialog(close => [
-    h("h2", `${verb} ${several(wanted.length, "run")}`),
-    phase === "asking" ? question() : report(close),
-    h("p.buttons",
-      h("button", { type: "button", onclick: close },
-        { asking: "Close", working: "Stop", over: "Close" }[phase]),
-      phase === "asking" && h("button", { class: command.isGrave ? "grave" : "main" },
-        `${verb} ${count(wanted.length)}`)),
-  ], { submit: begin, closed: () => { phase = "over" } })
+}
+
+/**
+ * @param {{ changed: number, same: number, failed: any[] }} progress
+ * @param {number} total
+ * @param {() => void} close
+ */
+function report({ changed, same, failed }, total, close) {
+  const done = changed + same + failed.length
+  return [
+    h("progress", { value: done, max: Math.max(done, total), "aria-label": "Progress" }),
+    h("p", { role: "status" },
+      `${count(done)} of ${count(Math.max(done, total))}: ${count(changed)} changed, `,
+      `${count(same)} unchanged, ${count(failed.length)} failed.`),
+    h("ul.failures", failed.slice(0, 200).map(actor => h("li",
+      h("a", { href: toActor(actor), onclick: close }, addressOf(actor)), `: ${actor.error.message}`))),
+  ]
 }

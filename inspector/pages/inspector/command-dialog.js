@@ -5,6 +5,7 @@ import { h } from "./dom.js"
 import { json } from "./json-view.js"
 import { askTypes } from "./node.js"
 import { approvalField, begin, typesOf, valueOf } from "./schema-form.js"
+import { userName } from "./session.js"
 
 /** Commands that are given again and again, with other values. */
 const repeated = ["send", "call"]
@@ -24,7 +25,7 @@ export async function openCommand(actor, name, values, known) {
   // Somebody has clicked twice meanwhile.
   if (document.querySelector("dialog")) return
   /** What was typed. */
-  const typed = /** @type {Record<string, any>} */ ({ by: person.name, ...values })
+  const typed = /** @type {Record<string, any>} */ ({ by: userName() ?? person.name, ...values })
   /** @type {{ answer?: { value: any }, error?: string, preview?: string, isBusy?: boolean }} */
   let outcome = {}
   let names = /** @type {string[]} */ ([])
@@ -56,21 +57,26 @@ export async function openCommand(actor, name, values, known) {
     const preview = needsPreview() || undefined
     outcome = { isBusy: true }
     dialog.draw()
-    person.name = typed.by
+    if (!userName()) person.name = typed.by
     try {
       const value = await command.perform(actor, { ...typed, ...given(), preview })
       outcome = preview ? { preview: value.detail } : { answer: { value } }
     } catch (error) { outcome = { error: complaint(name, error) } }
     dialog.draw()
+    dispatchEvent(new Event("command-finished"))
   }
 
   const offer = all => {
     names = all
     if (name === "send") typed.queue ??= all[0]
     if (name === "call") typed.action ??= all[0]
+    if (name === "redeliver") typed.to ??= all[0]
     propose()
   }
-  offer(name === "rewind" ? ["", ...known.steps] : [...membersOf(name, types)?.keys() ?? []])
+  // The user must choose a step, and one of several original queues.
+  const choices = { rewind: ["", ...known.steps],
+    redeliver: values.sources?.length > 1 && ["", ...values.sources] }
+  offer(choices[name] || values.sources || [...membersOf(name, types)?.keys() ?? []])
   const dialog = openDialog(close => {
     const { answer, error, preview, isBusy } = outcome
     const decision = decisionField()
@@ -82,7 +88,10 @@ export async function openCommand(actor, name, values, known) {
     }
     const isUnconfirmed = name === "destroy" && typed.confirm !== String(actor)
     return [
-      h("h2", command.title), h("p.address", String(actor)), h("p", command.says),
+      h("h2", command.title), 
+      h("p.address", String(actor), typed.from && `, queue “${typed.from}”`,
+        typed.message !== undefined && `, message ${typed.message}`),
+      h("p", command.says),
       fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
       preview && h("p.preview", `Preview: ${preview}.`),
       error && h("p.error", { role: "alert" }, error),

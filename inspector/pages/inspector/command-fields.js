@@ -1,5 +1,6 @@
 import { h } from "./dom.js"
 import { check } from "./parts.js"
+import { userName } from "./session.js"
 import { turn } from "./schema-form.js"
 
 /** @typedef {import("./schema-form.js").Draft} Draft */
@@ -8,7 +9,8 @@ const labels = {
   action: "Action", body: "Message", by: "Your name (stored with the run)",
   confirm: "To confirm, type the address above", delay: "Delay in seconds", input: "Input",
   priority: "Priority (0 to 9)", queue: "Queue", reason: "Reason (stored with the run)", schedule: "Schedule",
-  step: "Step", rollback: "Compensate completed steps first, in reverse order",
+  step: "Step", to: "Original queue",
+  rollback: "Compensate completed steps first, in reverse order",
 }
 const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", min: 0, max: 9 } }
 
@@ -22,7 +24,7 @@ const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", 
  * @param {(draft: Draft) => void} change
  */
 export function fieldsOf({ fields }, typed, set, names, draft, change) {
-  const wanted = fields.includes("reason") ? [...fields, "by"] : fields
+  const wanted = fields.includes("reason") && !userName() ? [...fields, "by"] : fields
   return wanted.map(name => {
     if (name === "body" || name === "input") {
       // Another queue or action has fields of its own.
@@ -32,7 +34,7 @@ export function fieldsOf({ fields }, typed, set, names, draft, change) {
     const value = typed[name] ?? ""
     if (name === "rollback") return check(Boolean(value), checked => set(name, checked), labels[name])
     const onchange = event => set(name, event.target.value)
-    if (["queue", "action", "step"].includes(name) && names.length > 0) {
+    if (["queue", "action", "step", "to"].includes(name) && names.length > 0) {
       return h("label", labels[name], h("select", { name, onchange }, names.map(option =>
         h("option", { value: option, selected: option === value }, option || "Choose…"))))
     }

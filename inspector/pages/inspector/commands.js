@@ -1,10 +1,13 @@
 // What somebody can do to an actor and its run, and what happens then.
 
+import { groups } from "./statuses.js"
+
 /**
  * @typedef {object} Command
  * @property {string} title
  * @property {string} says what it will do, before it does it
  * @property {string[]} fields that the dialog asks for
+ * @property {boolean} [isCall] a token needs only the `call` scope
  * @property {boolean} [isGrave] something ends or may happen twice
  * @property {string[]} [fits] the statuses of runs to which it does something; all if absent
  * @property {(actor: any, values: Record<string, any>) => Promise<any>} perform
@@ -19,20 +22,20 @@ export const commands = {
   create: {
     title: "Create",
     says: "Creates the actor and starts its run, if its kind has one.",
-    fields: ["input"],
+    fields: ["input"], isCall: true,
     perform: (actor, { input }) => actor.create(input),
   },
   send: {
     title: "Send a message",
     says: "Adds a message to one of the actor's queues.",
-    fields: ["queue", "body", "delay", "priority"],
+    fields: ["queue", "body", "delay", "priority"], isCall: true,
     perform: (actor, { queue, body, delay, priority }) =>
       actor.send(queue, body, { delayMs: Number(delay || 0) * 1_000, priority: Number(priority || 0) }),
   },
   call: {
     title: "Call an action",
     says: "Calls an action or a query and shows the result. An action can change the actor.",
-    fields: ["action", "input"],
+    fields: ["action", "input"], isCall: true,
     perform: (actor, { action, input }) => actor.call(action, input),
   },
   pause: {
@@ -54,6 +57,13 @@ export const commands = {
       + "Completed steps are not repeated.",
     fields: ["reason"], fits: ["failed", "stalled", "quarantined"],
     perform: (actor, values) => actor.recover(who(values)),
+  },
+  retry: {
+    title: "Retry now",
+    says: "Starts the next attempt of each retrying step without waiting for its delay. "
+      + "The attempt counts against the step's retries.",
+    fields: ["reason"], fits: ["retrying"],
+    perform: (actor, values) => actor.call("apus:retry", who(values)),
   },
   cancel: {
     title: "Cancel run",
@@ -93,6 +103,20 @@ export const commands = {
     fields: ["schedule", "reason"], isGrave: true,
     perform: (actor, values) => actor.unschedule(values.schedule, who(values)),
   },
+  cancelMessage: {
+    title: "Cancel message",
+    says: "Deletes the message from its queue. A sender that waits for a reply receives an error.",
+    fields: ["reason"], isGrave: true,
+    perform: (actor, { from, message, ...values }) =>
+      actor.call("apus:cancel-message", { ...who(values), queue: from, message }),
+  },
+  redeliver: {
+    title: "Redeliver",
+    says: "Moves dead letters to the end of their original queue, where they have all their attempts again.",
+    fields: ["to", "reason"],
+    perform: (actor, { from, message, to, ...values }) =>
+      actor.call("apus:redeliver", { ...who(values), queue: from, message, to: to || undefined }),
+  },
   destroy: {
     title: "Destroy",
     says: "Deletes the actor with its state, history, messages and database. This cannot be undone.",
@@ -102,7 +126,17 @@ export const commands = {
 }
 
 /** Those that can be given to many runs at once. */
-export const forMany = ["recover", "resume", "pause", "cancel", "release", "park"]
+export const forMany = ["recover", "retry", "resume", "pause", "cancel", "release", "park"]
+
+/**
+ * The statuses that a filter allows and to which a command applies.
+ * @param {string} name
+ * @param {URLSearchParams} filter
+ */
+export function statusesFor(name, filter) {
+  const all = Object.values(groups).flatMap(group => group.statuses)
+  return (filter.has("status") ? filter.getAll("status") : all).filter(status => fits(name, status))
+}
 
 /**
  * Whether a command has something to do.
@@ -111,7 +145,7 @@ export const forMany = ["recover", "resume", "pause", "cancel", "release", "park
  */
 export function fits(name, status) {
   const { fits } = commands[name]
-  if (name === "create" || name === "unschedule") return false
+  if (["create", "unschedule", "cancelMessage", "redeliver"].includes(name)) return false
   if (name === "park") return status !== "parked" && status !== "quarantined"
   if (["rewind", "restart"].includes(name)) return ![undefined, "parked", "quarantined"].includes(status)
   return !fits || fits.includes(status ?? "")

@@ -4,6 +4,7 @@ import { closeMenus } from "./menu.js"
 import { ask, client, follow } from "./node.js"
 import { factList } from "./parts.js"
 import { addressOf, link, parse } from "./route.js"
+import { identified, userBadge } from "./session.js"
 import { View } from "./view.js"
 import "./actor-page.js"
 import "./cluster-page.js"
@@ -39,6 +40,7 @@ class Inspector extends View {
       this.update()
     })
     client.connect()
+    identified.then(() => this.update())
     this.tie(follow(() => ask("cluster/map"), map => {
       if (map) this.#others = map.nodes.filter(([id]) => id !== map.node)
     }, () => ({ least: 60_000, share: 0.1 })))
@@ -57,6 +59,7 @@ class Inspector extends View {
       h("nav.top", { "aria-label": "Pages" },
         h("a.logo", { href: "#/", "aria-current": current("home") }, "Apus"),
         h("a", { href: "#/cluster", "aria-current": current("cluster") }, "Cluster"),
+        userBadge(),
         h("button.quiet", { "aria-label": "Keyboard shortcuts", title: "Keyboard shortcuts",
           onclick: () => this.#help() }, "?")),
       !client.online && this.#away(),
@@ -104,6 +107,8 @@ class Inspector extends View {
     this.showNow()
     const home = /** @type {View} */ (this.querySelector("home-page"))
     home.showNow()
+    const list = /** @type {View} */ (home.querySelector("actor-list"))
+    list.showNow()
     home.querySelector("input")?.focus()
   }
 

@@ -1,59 +1,78 @@
 import { h } from "./dom.js"
-import { parseMetrics, rates } from "./metrics.js"
-import { askText, follow } from "./node.js"
+import { parseMetrics, quantiles, rates } from "./metrics.js"
 import { link } from "./route.js"
-import { groups } from "./statuses.js"
+import { groupOf, groups } from "./statuses.js"
 import { View } from "./view.js"
 import { count, duration } from "./words.js"
 
-const intervalMs = 3_000
 const pointsMax = 40
+/** The charts have no time axis, so they restart after a gap of this length. */
+const gapMs = 60_000
 
 /** @param {number} rate */
 const perSecond = rate => `${rate.toLocaleString("en-US", { maximumFractionDigits: rate < 10 ? 1 : 0 })}/s`
+/** @param {number} seconds the bound of a histogram's bucket */
+const atMost = seconds => seconds === Infinity ? "minutes"
+  : `≤ ${seconds < 0.01 ? `${Number((seconds * 1_000).toFixed(2))} ms` : duration(seconds * 1_000)}`
+
+/** @param {string} title @param {string} name @param {string} color */
+const rate = (title, name, color) =>
+  ({ title, color, label: perSecond, read: samples => rates(samples, name) })
+/** @param {string} title @param {string} name */
+const latency = (title, name) =>
+  ({ title, color: "waiting", label: atMost, read: samples => quantiles(samples, name, 0.95) })
 
 const charts = [
-  { title: "Step attempts", name: "apus_step_attempts_total", color: "running", label: perSecond },
-  { title: "Failed attempts", name: "apus_step_failures_total", color: "failed", label: perSecond },
-  {
-    title: "Commit latency", name: "apus_commit_seconds_total", per: "apus_commits_total", color: "waiting",
-    label: seconds => seconds < 0.01 ? `${(seconds * 1_000).toFixed(1)} ms` : duration(seconds * 1_000),
-  },
+  rate("Requests", "apus_requests_total", "running"),
+  rate("Step attempts", "apus_step_attempts_total", "running"),
+  rate("Failed attempts", "apus_step_failures_total", "failed"),
+  latency("Request latency, p95", "apus_request_duration_seconds"),
+  latency("Step duration, p95", "apus_step_duration_seconds"),
+  latency("Commit latency, p95", "apus_commit_duration_seconds"),
 ]
 
 /**
- * Charts and run counts from the metrics of the node that serves the page. Empty if the token may not read
- * them.
+ * Charts from the metrics of the node that serves the page, if the token may read them, and the runs of each
+ * kind. Property: `census`, the count of actors by kind and status.
  */
 export class NodeActivity extends View {
+  /** @type {{ values: { kind: string, status: string }, count: number }[] | undefined} */
+  census
   /** @type {import("./metrics.js").Sample[]} */
   #samples = []
 
-  begin() {
-    this.tie(follow(() => askText("metrics"), text => {
-      const now = Date.now()
-      // The charts have no time axis, so they restart after a gap.
-      const recent = now - (this.#samples.at(-1)?.time ?? 0) < 4 * intervalMs ? this.#samples : []
-      this.#samples = text === undefined ? [] : [...recent.slice(-pointsMax), parseMetrics(text, now)]
-      this.update()
-    }, () => ({ least: this.#samples.length === 1 ? 1_000 : intervalMs, share: 0.1 })))
+  render() {
+    const { value, error } = this.polls.get("metrics",
+      { intervalMs: 3_000, bytesPerSecond: 6_000, read: text => parseMetrics(text, Date.now()) })
+    const last = this.#samples.at(-1)
+    if (value && value !== last) {
+      this.#samples = [...last && value.time - last.time < gapMs ? this.#samples.slice(-pointsMax) : [],
+        value]
+    }
+    const hasCharts = value && !error
+    if (!hasCharts && !this.census?.length) return undefined
+    const isMember = hasCharts && "apus_partitions_owned" in value.totals
+    return h("section.card", { "aria-labelledby": "activity" },
+      h("h2", { id: "activity" }, "Activity", isMember && h("small", " The charts show this node only.")),
+      h("div.activity",
+        hasCharts && h("div.charts", charts.map(chart => this.#chart(chart))),
+        h("ul.kinds", this.#kinds().map(kindRow))))
   }
 
-  render() {
-    const latest = this.#samples.at(-1)
-    if (!latest) return undefined
-    const isMember = "apus_partitions_owned" in latest.totals
-    return h("section.card", { "aria-labelledby": "activity" },
-      h("h2", { id: "activity" }, "Activity", isMember && h("small", " of this node's partitions only")),
-      h("div.activity",
-        h("div.charts", charts.map(chart => this.#chart(chart))),
-        h("ul.kinds", [...latest.runs].sort(([a], [b]) => a < b ? -1 : 1).map(kindRow))))
+  /** @returns {[string, Record<string, number>][]} each kind with its counts by status group */
+  #kinds() {
+    const kinds = new Map()
+    for (const { values: { kind, status }, count } of this.census ?? []) {
+      const counts = kinds.get(kind) ?? {}
+      kinds.set(kind, { ...counts, [groupOf(status)]: (counts[groupOf(status)] ?? 0) + count })
+    }
+    return [...kinds].sort(([a], [b]) => a < b ? -1 : 1)
   }
 
   /** @param {(typeof charts)[number]} chart */
-  #chart({ title, name, per, color, label }) {
-    const values = rates(this.#samples, name, per)
-    const peak = Math.max(...values.map(value => value ?? 0), 0)
+  #chart({ title, color, label, read }) {
+    const values = read(this.#samples)
+    const peak = Math.max(...values.map(value => Number.isFinite(value) ? value ?? 0 : 0), 0)
     const current = values.at(-1)
     return h("figure.chart", { class: color },
       h("figcaption", h("small", title), h("b", current === undefined ? "–" : label(current))),
@@ -61,7 +80,7 @@ export class NodeActivity extends View {
         viewBox: `0 0 ${pointsMax} 10`, preserveAspectRatio: "none", role: "img",
         "aria-label": `${title} since the page opened, peak ${label(peak)}`,
       }, values.map((value, index) => {
-        const height = value ? Math.max(0.3, 10 * value / peak) : 0
+        const height = value ? Math.min(10, Math.max(0.3, 10 * value / peak)) : 0
         return h("rect", { x: pointsMax - values.length + index, y: 10 - height, width: 0.8, height })
       })))
   }
@@ -75,10 +94,9 @@ function kindRow([kind, counts]) {
     h("a.kind", { href: link({ query: { kind } }) }, kind),
     h("span.share", { "aria-hidden": "true" }, present.map(group =>
       h("span", { key: group, class: group, style: { "flex-grow": String(counts[group] / total) } }))),
-    h("span.counts", present.map(group => group === "running"
-      ? h("span.running", { key: group }, `${count(counts[group])} active`)
-      : h("a", { key: group, class: group, href: link({ query: { kind, group } }) },
-        `${count(counts[group])} ${groups[group].title}`))))
+    h("span.counts",
+      present.map(group => h("a", { key: group, class: group, href: link({ query: { kind, group } }) },
+      `${count(counts[group])} ${groups[group].title}`))))
 }
 
 customElements.define("node-activity", NodeActivity)

@@ -34,6 +34,12 @@ function askForToken() {
   })
 }
 
+/** Forgets the token. */
+export function signOut() {
+  sessionStorage.removeItem(store)
+  location.reload()
+}
+
 /** Pages ask nobody but their own node, which passes on what belongs to others. */
 export const client = createClient(base.href, { direct: false, token })
 
@@ -67,23 +73,6 @@ function parseResponse(text, status) {
   try { return parse(text) } catch {
     throw new ApusError("client", "unreachable", `${status} ${text.slice(0, 200)}`)
   }
-}
-
-/** @type {Promise<string[]> | undefined} */
-let readable
-
-/** @returns {Promise<string[]>} the kinds that the token may list, or `[""]` if it may list all at once */
-export function readableKinds() {
-  const probe = kind => ask(`actors?limit=1&fields=createdAt${kind && `&kind=${kind}`}`).then(() => kind)
-  readable ??= probe("").then(all => [all], async error => {
-    if (!error.is?.("access", "forbidden")) throw error
-    const results = await Promise.allSettled((await ask("status")).kinds.map(probe))
-    const kinds = results.flatMap(result => result.status === "fulfilled" ? [result.value] : [])
-    if (kinds.length === 0) throw error
-    return kinds
-  })
-  readable.catch(() => { readable = undefined })
-  return readable
 }
 
 /**

@@ -48,6 +48,7 @@ export function details(operation, now, begin) {
       h("li", icon(status), ` ${name}`, failure && `: ${failure.message}`)))],
     failedAttempts(entry, now),
     begin && isRewindable(operation) && h("p.buttons",
+      status === "retrying" && h("button", { onclick: () => begin("retry", {}) }, "Retry now…"),
       h("button", { onclick: () => begin("rewind", { step: path }) }, "Rewind to here…")),
   ]
 }

@@ -3,6 +3,7 @@
 import { h } from "./dom.js"
 import { link, typedAddress } from "./route.js"
 import { groupOf, iconOf, wordOf } from "./statuses.js"
+import { brief } from "./words.js"
 
 /** How a run or an operation stands, as a letter. @param {string | undefined} status */
 export const icon = status =>
@@ -25,6 +26,18 @@ export const factList = facts =>
  */
 export const check = (checked, change, label) => h("label.check",
   h("input", { type: "checkbox", checked, onchange: event => change(event.target.checked) }), label)
+
+/**
+ * An actor's indexed attributes. Each value links to the actors that share it.
+ * @param {Record<string, any>} attributes
+ * @param {number} most values to show
+ */
+export const attributeLinks = (attributes = {}, most = Infinity) => Object.entries(attributes)
+  .flatMap(([name, values]) =>
+    [values].flat().flatMap(value => value === null ? [] : [[name, String(value)]]))
+  .slice(0, most)
+  .map(([name, value]) => h("span.attribute", h("small", name), " ",
+    h("a", { href: link({ query: { [`attr.${name}`]: value } }) }, brief(value, 40))))
 
 /** A link to an actor. @param {string} address as histories tell it: `kind/key` */
 export function actorLink(address) {

@@ -1,47 +1,43 @@
-// Groups the runs that need attention by their cause.
+// Summarizes the runs that need attention.
 
-import { groupOf, groups } from "./statuses.js"
-import { instant } from "./words.js"
+import { groupOf, groups, wordOf } from "./statuses.js"
+import { several } from "./words.js"
 
 /**
- * @typedef {object} Problem
- * @property {string} id equal for runs with the same cause
- * @property {string} kind
- * @property {string} status
- * @property {string} step empty if the cause names no step
- * @property {string} error the message of the group's first run
- * @property {number} since when the oldest run reached the status
- * @property {any[]} actors
+ * @typedef {object} Problem a group of the node's count
+ * @property {{ kind: string, status: string, step: string | null, errorType: string | null }} values
+ * @property {number} count
+ * @property {string} [oldest] when the oldest run reached the status
+ * @property {string} [message] the error of `example`
+ * @property {string} [example] the address of one run
  */
 
-export const problemStatuses = ["failed", "stuck", "retrying"].flatMap(name => groups[name].statuses)
+export const problemsMax = 20
+export const problemsPath = `actors/count?failing=true&group=kind,status,step,errorType&limit=${problemsMax}`
+export const problemTotalsPath = "actors/count?failing=true&group=status"
 
-/** @param {any} actor a description with a run @returns {{ id: string, step: string, error: string }} */
-export function causeOf({ kind, key, run }) {
-  const text = run?.failure?.message ?? run?.reason ?? run?.waitingFor ?? ""
-  const [, path = ""] = text.match(/\bstep "(.*?)"/s) ?? []
-  const step = path.replace(/\/#\d+/g, "")
-  const error = run?.status === "retrying" ? ""
-    : text.replace(/^step ".*?" failed after \d+ attempts?: /s, "")
-  // Keys, IDs and amounts differ between runs with one cause. Three digits are probably an HTTP status.
-  const pattern = error.split(/([\w-]+)/)
-    .map(word => key.includes(word) || /\d/.test(word) && !/^[1-5]\d\d$/.test(word) ? "*" : word).join("")
-  return { id: JSON.stringify([kind, run?.status, step, pattern]), step, error }
+/** A run with one of these statuses is a problem only because one of its branches has an error. */
+const isActive = status => ["running", "waiting"].includes(groupOf(status)) && status !== "rollingBack"
+
+/**
+ * @template {{ values: { status: string }, count: number }} Group
+ * @param {Group[]} problems
+ * @returns {Group[]} the most urgent first, and then the largest
+ */
+export function byUrgency(problems) {
+  const urgency = ({ values }) => Object.keys(groups).indexOf(groupOf(values.status))
+  return [...problems].sort((a, b) => urgency(a) - urgency(b) || b.count - a.count)
 }
 
-/** @param {any[]} actors @returns {Problem[]} the most urgent first, and then the largest */
-export function groupProblems(actors) {
-  /** @type {Map<string, Problem>} */
-  const problems = new Map()
-  for (const actor of actors) {
-    const cause = causeOf(actor)
-    /** @type {Problem} */
-    const problem = problems.get(cause.id)
-      ?? { ...cause, kind: actor.kind, status: actor.run.status, since: Infinity, actors: [] }
-    problems.set(cause.id, problem)
-    problem.actors.push(actor)
-    problem.since = Math.min(problem.since, instant(actor.run.since) ?? Infinity)
+/**
+ * @param {{ values: { status: string }, count: number }[]} totals the runs with an error, by status
+ * @returns {string[]} such as `3 runs failed`
+ */
+export function summarize(totals) {
+  const sums = new Map()
+  for (const { values: { status }, count } of byUrgency(totals)) {
+    const word = isActive(status) ? "active with an error" : wordOf(status)
+    sums.set(word, (sums.get(word) ?? 0) + count)
   }
-  const urgency = problem => Object.keys(groups).indexOf(groupOf(problem.status))
-  return [...problems.values()].sort((a, b) => urgency(a) - urgency(b) || b.actors.length - a.actors.length)
+  return [...sums].map(([word, count]) => `${several(count, "run")} ${word}`)
 }

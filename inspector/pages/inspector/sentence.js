@@ -27,7 +27,17 @@ export function explain({ run }, entries, now) {
   const ago = since(run.since, now)
   const open = entries.filter(entry => entry.status === run.status)
   const detail = run.failure ? failureText(run.failure) : run.reason
-  return explainStatus({ run, now, ago, entries, open, detail })
+  const said = explainStatus({ run, now, ago, entries, open, detail })
+  if (!["running", "sleeping", "waiting", "rollingBack"].includes(run.status)) return said
+  // The status describes one branch, and would hide the errors of the others.
+  const retrying = entries.filter(entry => entry.status === "retrying" && entry.retryAt)
+  const errors = [
+    ...(run.failedBranches ?? []).map(branch => `Branch “${branch.path}” failed: ${failureText(branch)}`),
+    ...retrying.map(({ path, failures }) =>
+      `Step “${path}” is retrying: ${failureText(failures?.at(-1)) ?? ""}`),
+  ]
+  return { ...said, offers: retrying.length > 0 ? [...said.offers, "retry"] : said.offers,
+    detail: [said.detail, ...errors.slice(0, 3)].filter(Boolean).join("\n") || undefined }
 }
 
 const failureText = failure => failure && `${failure.type}: ${failure.message}`
@@ -85,7 +95,7 @@ const sayings = {
 
   retrying: ({ open, now }) => {
     const [entry] = [...open].sort((a, b) => (b.attempts ?? 0) - (a.attempts ?? 0))
-    const offers = ["pause", "cancel"]
+    const offers = ["retry", "pause", "cancel"]
     if (!entry) return say("A step has failed.", "It will be retried.", offers)
     const [first, next] = [instant(entry.startedAt), instant(entry.retryAt) ?? 0]
     return say(`Step ${nameOf(entry.path)} has failed ${several(entry.attempts, "time")}`
@@ -130,6 +140,7 @@ export function nameOf(path) {
 export function glance(run) {
   if (!run) return ""
   const { status, waitingFor, reason, failure } = run
+  if (run.error && run.step) return brief(`${run.step}: ${run.error.message}`, 200)
   if (failure) return brief(`${failure.message}`, 200)
   if (reason) return brief(reason, 200)
   if (status === "sleeping") return "timer"

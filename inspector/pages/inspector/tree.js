@@ -106,7 +106,7 @@ function addCurrent(root, { waitingFor = "", since, status }) {
   // A sleep or retry in progress means that the run has branches, and the wait's branch is not known.
   const hasBranches = operations.some(other => isSuspended(other) && isCurrent(root, other))
   const scope = hasBranches ? root : currentScope(root)
-  const name = `${hasBranches ? "a branch waits" : "waiting"} for ${waitingFor}`
+  const name = `${hasBranches ? "A branch waits" : "Waits"} for ${waitingFor}`
   const wait = { ...createOperation(name, `${scope.path}/\0`, "wait"), status,
     open: { isDetached: hasBranches } }
   root.byPath.set(wait.path, wait)

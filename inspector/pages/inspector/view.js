@@ -1,4 +1,5 @@
 import { show } from "./dom.js"
+import { Polls } from "./poll.js"
 
 /**
  * A part of a page: a custom element that describes its content in `render`, which is brought onto the page
@@ -8,14 +9,20 @@ export class View extends HTMLElement {
   /** @type {(() => void)[]} */
   #ties = []
   #isDue = false
+  /** The routes that `render` reads. */
+  polls = new Polls(() => this.update())
 
   connectedCallback() {
+    const refresh = () => this.polls.refresh()
+    addEventListener("command-finished", refresh)
+    this.tie(() => removeEventListener("command-finished", refresh))
     this.begin()
     this.update()
   }
 
   disconnectedCallback() {
     for (const untie of this.#ties.splice(0)) untie()
+    this.polls.sweep()
   }
 
   /** Called when the element comes onto the page. */
@@ -45,6 +52,7 @@ export class View extends HTMLElement {
   /** Brings the content onto the page at once. */
   showNow() {
     show(this, this.render())
+    this.polls.sweep()
     this.drawn()
   }
 

@@ -2,6 +2,9 @@
 
 const units = /** @type {const} */ ([["d", 86_400_000], ["h", 3_600_000], ["min", 60_000], ["s", 1_000]])
 
+/** Pages state the age of data that is older than this. */
+export const staleAfterMs = 15_000
+
 /** A length of time: `12 ms`, `3.4 s`, `2 h 5 min`, `3 d`. @param {number} ms */
 export function duration(ms) {
   if (!(ms >= 0)) return "0 s"

@@ -175,7 +175,7 @@ test("what users have written stays text, wherever it is shown", async () => {
 
 test("everything that a filter names is paused at once, and the runs say who did it", async () => {
   for (const name of ["p-1", "p-2", "other"]) await ask(actor(`order/${name}`), "PUT")
-  const page = await open("#/?kind=order&key=p-")
+  const page = await open("#/?kind=order&q=p-")
   await page.shows(/^2 actors$/m)
   await page.evaluate(`[...document.querySelectorAll(".menu button")]
     .find(button => button.textContent === "Pause…").click()`)
@@ -261,6 +261,8 @@ test("a node that asks for a token gets it from whoever looks at its pages", asy
     await type(limited, token, "Enter")
     await limited.shows("All is well with 1 actor")
     await limited.shows("visible")
+    await limited.shows(/Signed in as .* \(read-only\)/)
+    assert.doesNotMatch(await limited.text, /counter|Bulk actions/)
     await limited.close()
   } finally {
     await closed.stop()
@@ -273,7 +275,7 @@ test("the home page groups retrying runs by step, and applies a command to the g
   const page = await open("#/")
   await page.shows("2 runs retrying")
   await page.shows("orderProcessor at step charge-payment")
-  await page.press("Pause 2…")
+  await page.press("Pause (2)…")
   await page.press("Pause 2", "dialog")
   await page.shows("2 of 2")
   await nodes.release()

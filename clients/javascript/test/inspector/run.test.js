@@ -62,10 +62,10 @@ test("what goes on and is in no history has a row", () => {
   const [load] = history("load")
   const cases = [
     [run("waiting", { waitingFor: 'a message in "bids"' }), [load],
-      ["load", 'waiting for a message in "bids"']],
+      ["load", 'Waits for a message in "bids"']],
     [run("running", { waitingFor: 'step "pay/card", attempt 2' }), [load], ["load", "pay", "  card"]],
     [run("waiting", { waitingFor: 'a message in "jobs"' }), loop(0, 0), ["jobs", "  iteration 1", "    work",
-      "  iteration 2", '    waiting for a message in "jobs"']],
+      "  iteration 2", '    Waits for a message in "jobs"']],
     [run("sleeping"), history("nap sleeping sleep"), ["nap"]],
     [run("completed", { waitingFor: 'a message in "bids"' }), [load], ["load"]],
   ]
@@ -120,7 +120,7 @@ test("a name with a slash is one operation", () => {
 test("a wait is not put into a branch when the node does not report open forks", () => {
   const waiting = run("waiting", { waitingFor: 'a message in "bids"' })
   assert.deepEqual(rows(waiting, history("race/expire/timeout sleeping sleep")),
-    ["race", "  expire", "    timeout", 'a branch waits for a message in "bids"'])
+    ["race", "  expire", "    timeout", 'A branch waits for a message in "bids"'])
 })
 
 test("boxes of a graph lie in their scopes and beside each other", () => {

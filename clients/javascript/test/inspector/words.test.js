@@ -7,8 +7,9 @@ const { explain } = await import(`${pages}/sentence.js`)
 const { duration, instant } = await import(`${pages}/words.js`)
 const route = await import(`${pages}/route.js`)
 const { changes } = await import(`${pages}/cluster-changes.js`)
-const { groupProblems } = await import(`${pages}/problems.js`)
-const { parseMetrics, rates } = await import(`${pages}/metrics.js`)
+const { filterOf, queryOfGroup, typedCondition } = await import(`${pages}/filter.js`)
+const { summarize } = await import(`${pages}/problems.js`)
+const { parseMetrics, quantiles, rates } = await import(`${pages}/metrics.js`)
 
 const now = Date.parse("2026-03-01T12:00:00Z")
 const time = seconds => new Date(now + seconds * 1_000).toISOString()
@@ -27,7 +28,7 @@ test("a sentence says what a run waits for, since when, and who can end that", (
       /^Sleeping until .*4 Mar/, "The run wakes in 3 d.", "cancel"],
     [{ status: "retrying", waitingFor: 'the next attempt of step "jobs/#4/pay"' },
       [{ status: "retrying", path: "jobs/#4/pay", attempts: 7, startedAt: time(-120), retryAt: time(30) }],
-      "Step “pay” of iteration 5 has failed 7 times in 2 min.", /starts in 30 s/, "pause"],
+      "Step “pay” of iteration 5 has failed 7 times in 2 min.", /starts in 30 s/, "retry"],
     [{ status: "running", waitingFor: 'step "pay", attempt 3' }, [],
       "Running step “pay” (attempt 3) for 1 h.", /returns/, "pause"],
     [{ status: "paused", reason: "ada has paused it: prices" }, [],
@@ -109,25 +110,35 @@ test("a failover is told in words", () => {
     ["2 partitions moved from node 1 to node 2.", "All partitions have an owner and all replicas."])
 })
 
-test("problems are grouped by kind, step and error, regardless of keys and IDs", () => {
-  const failed = (key, step, error, age = 10) => ({ kind: "order", key: [key], run: {
-    status: "failed", since: time(-age),
-    failure: { message: `step "${step}" failed after 2 attempts: ${error}` },
-  } })
-  const retrying = { kind: "order", key: ["r"],
-    run: { status: "retrying", since: time(0), waitingFor: 'the next attempt of step "jobs/#7/mail"' } }
-  const problems = groupProblems([retrying, failed("c", "mail", "POST /mail/c returned 404"),
-    failed("a", "mail", "POST /mail/a returned 503 (req-17)"),
-    failed("b", "mail", "POST /mail/b returned 503 (req-9)", 60),
-    failed("d", "charge", "POST /mail/d returned 404")])
-  assert.deepEqual(problems.map(({ step, actors, since }) => [step, actors.length, now - since]),
-    [["mail", 2, 60_000], ["mail", 1, 10_000], ["charge", 1, 10_000], ["jobs/mail", 1, 0]])
+test("the headline counts the runs with an error, the most urgent first", () => {
+  const totals = Object.entries({ retrying: 9, waiting: 1, sleeping: 2, failed: 1, parked: 4 })
+    .map(([status, count]) => ({ values: { status }, count }))
+  assert.deepEqual(summarize(totals),
+    ["1 run failed", "9 runs retrying", "4 runs parked", "3 runs active with an error"])
 })
 
-test("rates come from consecutive metrics, and a restart is not a negative rate", () => {
-  const sample = (steps, seconds) =>
-    parseMetrics(["# HELP steps", `steps ${steps}`, 'apus_runs{kind="a",status="sleeping"} 2',
-      'apus_runs{kind="a",status="waiting"} 3'].join("\n"), seconds * 1_000)
-  assert.deepEqual(rates([sample(10, 0), sample(30, 2), sample(1, 4)], "steps"), [10, undefined])
-  assert.deepEqual([...sample(0, 0).runs], [["a", { running: 5 }]])
+test("a problem's link selects exactly its group, also if the group has no step", () => {
+  const values = { kind: "order", status: "failed", step: null, errorType: "A&B" }
+  const { query } = route.parse(route.link({ query: queryOfGroup(values) }))
+  assert.equal(String(filterOf(query)), "errorType=A%26B&failing=true&kind=order&status=failed&step=")
+  assert.equal(String(filterOf({ group: "stuck", q: " a ", view: "x", none: "kind" })),
+    "q=a&status=stalled&status=quarantined")
+})
+
+test("a typed condition names an attribute or a filter, and other text is searched as it is", () => {
+  const read = text => typedCondition(text, ["customer", "total"])
+  assert.deepEqual([" Customer : “c 1” ", "total>=5", "error=a: b", "https://a", "step>1", "total"].map(read),
+    [{ "attr.customer": "c 1" }, { "attr.total.gte": "5" }, { error: "a: b" }, undefined, undefined,
+      undefined])
+})
+
+test("rates and quantiles come from consecutive metrics, and a restart yields none", () => {
+  const sample = (fast, all, seconds) => parseMetrics([
+    "# HELP steps", `steps ${all}`, `took_bucket{operation="action",le="0.01"} ${fast}`,
+    `took_bucket{operation="action",le="1"} ${all}`, `took_bucket{operation="action",le="+Inf"} ${all}`,
+    `took_bucket{operation="await",le="+Inf"} ${1_000 * seconds}`,
+  ].join("\n"), seconds * 1_000)
+  const samples = [sample(0, 10, 0), sample(20, 30, 2), sample(21, 40, 4), sample(21, 40, 5), sample(1, 1, 6)]
+  assert.deepEqual(rates(samples, "steps"), [10, 5, 0, undefined])
+  assert.deepEqual(quantiles(samples, "took", 0.95), [0.01, 1, undefined, undefined])
 })

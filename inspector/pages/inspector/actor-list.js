@@ -1,0 +1,184 @@
+import { openBulk } from "./bulk.js"
+import { commands, forMany, statusesFor } from "./commands.js"
+import { h } from "./dom.js"
+import { chipsOf, filterOf, typedCondition } from "./filter.js"
+import { menu } from "./menu.js"
+import { ask } from "./node.js"
+import { attributeLinks, badge } from "./parts.js"
+import { addressOf, link, parse, toActor, typedAddress } from "./route.js"
+import { glance } from "./sentence.js"
+import { may, permittedKinds } from "./session.js"
+import { groups } from "./statuses.js"
+import { View } from "./view.js"
+import { count, keyText, several, short, since, staleAfterMs } from "./words.js"
+
+const pageSize = 25
+const typingPauseMs = 250
+const spans = { "15m": "15 minutes", "1h": "1 hour", "1d": "1 day", "7d": "7 days" }
+const orders = { "": "Key order", "-since": "Latest change first", since: "Oldest change first",
+  "-created": "Newest first" }
+
+/** The search form and one page of the actors that match it. Property: `query`, from the URL. */
+export class ActorList extends View {
+  query = /** @type {Record<string, string>} */ ({})
+  /** @type {string[]} */
+  #kinds = []
+  /** The names of the indexed attributes. @type {string[]} */
+  #attributes = []
+  /** The cursors of the pages up to the current one, and the search to which they belong. */
+  #paging = { search: "", cursors: /** @type {string[]} */ ([]) }
+  #typingTimer = 0
+  /** Whether the user pressed Enter and waits for the search to open its only match. */
+  #opensMatch = false
+
+  begin() {
+    this.tick()
+    this.tie(() => clearTimeout(this.#typingTimer))
+    ask("status").then(({ kinds }) => { this.#kinds = permittedKinds(kinds) }, () => {})
+    ask("actors/attributes").then(({ kinds }) => {
+      this.#attributes = [...new Set(Object.values(kinds).flat().map(({ name }) => name))]
+    }, () => {})
+  }
+
+  render() {
+    // `query` lags a frame behind the URL, and would undo what was typed since.
+    const { query } = parse(location.hash)
+    const filter = filterOf(query)
+    const search = new URLSearchParams([...filter, ["fields", "run,attributes"], ["limit", String(pageSize)]])
+    if (query.sort) search.set("sort", query.sort)
+    if (String(search) !== this.#paging.search) this.#paging = { search: String(search), cursors: [] }
+    const after = this.#paging.cursors.at(-1)
+    if (after) search.set("after", after)
+    const page = this.polls.get(`actors?${search}`, { bytesPerSecond: 5_000 })
+    const isPaged = after || page.value?.more
+    const total = isPaged ? this.polls.get(`actors/count?${filter}`, { intervalMs: 5_000 }).value?.count
+      : undefined
+    if (this.#opensMatch && page.value) this.#openMatch(query.q, page.value.actors)
+    return h("section.card", { "aria-labelledby": "actors" },
+      h("h2", { id: "actors" }, "Actors"), this.#form(query, filter), this.#chips(query),
+      table(page.value?.actors ?? []), this.#footer(page, total, String(filter) !== ""))
+  }
+
+  /** @param {Record<string, string>} change */
+  #set(change) {
+    clearTimeout(this.#typingTimer)
+    this.#opensMatch = false
+    const q = this.querySelector("input")?.value ?? ""
+    location.replace(link({ query: { ...parse(location.hash).query, q, ...change } }))
+    this.update()
+  }
+
+  /** @param {Record<string, string>} query @param {URLSearchParams} filter */
+  #form(query, filter) {
+    const select = (label, value, options, change) => h("select", {
+      "aria-label": label, value: value ?? "", onchange: event => this.#set(change(event.target.value)),
+    }, options.map(([value, text]) => h("option", { key: value, value }, text)))
+    const kinds = [...new Set([...this.#kinds, query.kind].filter(Boolean))]
+    const age = query.older ? `older=${query.older}` : query.newer ? `newer=${query.newer}` : ""
+    const ages = new Map([["", "Any time"],
+      ...Object.entries(spans).map(([span, text]) => pair(`newer=${span}`, `Changed in the last ${text}`)),
+      ...Object.entries(spans).map(([span, text]) => pair(`older=${span}`, `Unchanged for ${text}`))])
+    if (!ages.has(age)) ages.set(age, age.replace("=", " than "))
+    const possible = forMany.filter(name => may("operate") && statusesFor(name, filter).length > 0)
+    const hint = `Search by ${[...this.#attributes.slice(0, 2), "key", "step"].join(", ")} or error`
+    return h("div.filter", { role: "search" },
+      h("input", {
+        type: "search", placeholder: hint, "aria-label": hint, value: query.q ?? "",
+        oninput: () => {
+          clearTimeout(this.#typingTimer)
+          this.#typingTimer = setTimeout(() => this.#set({}), typingPauseMs)
+        },
+        onkeydown: event => { if (event.key === "Enter") this.#submit(event.target) },
+      }),
+      select("Kind", query.kind, [["", "All kinds"], ...kinds.map(kind => [kind, kind])], kind => ({ kind })),
+      select("Status", query.group,
+        [["", "Any status"], ...Object.entries(groups).map(([name, { title }]) => [name, title])],
+        group => ({ group, status: "" })),
+      select("Time in status", age, [...ages],
+        value => ({ older: "", newer: "", ...Object.fromEntries(new URLSearchParams(value)) })),
+      select("Order", query.sort, Object.entries(orders), sort => ({ sort })),
+      menu("Bulk actions", possible.map(name => ({ name, title: `${commands[name].title}…` })),
+        name => openBulk(name, filter)))
+  }
+
+  /** @param {Record<string, string>} query */
+  #chips(query) {
+    const chips = chipsOf(query)
+    return chips.length > 0 && h("p.buttons",
+      chips.map(([name, text]) => h("button.chip", {
+        key: name, "aria-label": `Remove the filter ${text}`, onclick: () => this.#set({ [name]: "" }),
+      }, `${text} ✕`)),
+      h("a", { href: "#/" }, "Clear all filters"))
+  }
+
+  /** @param {import("./poll.js").Poll} page @param {number | undefined} total @param {boolean} isFiltered */
+  #footer({ value, error, asOf = 0 }, total, isFiltered) {
+    if (error) return h("p.error", { role: "alert" }, `Cannot list actors: ${error.message}`)
+    if (!value) return h("p.notice", "Loading…")
+    const { cursors } = this.#paging
+    const { actors, more, next, unindexed } = value
+    const turnTo = target => () => {
+      this.#paging.cursors = target
+      this.update()
+    }
+    const [first, age] = [cursors.length * pageSize, Date.now() - asOf]
+    const isPaged = first > 0 || more
+    return [
+      unindexed > 0 && h("p.notice", `The attributes of ${several(unindexed, "actor")} are not indexed yet.`),
+      actors.length === 0 && !isPaged ? h("p.empty", this.#emptyText(isFiltered)) : h("p.buttons.quiet",
+        h("span", { role: "status" }, !isPaged ? several(actors.length, "actor")
+          : `${count(first + 1)} to ${count(first + actors.length)}${total ? ` of ${count(total)}` : ""}`),
+        age > staleAfterMs && `as of ${short(age)} ago`,
+        isPaged && h("button", { disabled: first === 0, onclick: turnTo(cursors.slice(0, -1)) }, "Previous"),
+        isPaged && h("button", { disabled: !more, onclick: turnTo([...cursors, next]) }, "Next")),
+    ]
+  }
+
+  /** @param {boolean} isFiltered */
+  #emptyText(isFiltered) {
+    if (isFiltered) return "No actors match. The search needs the start of a key, or a whole attribute value."
+    return ["An actor is created by its first call. To create one here, type an address such as ",
+      h("code", `${this.#kinds[0] ?? "kind"}/a`), " in the search field and press Enter."]
+  }
+
+  /**
+   * Opens a typed address, applies a typed condition, or opens the only match.
+   * @param {HTMLInputElement} input
+   */
+  #submit(input) {
+    const [place, condition] = [typedAddress(input.value), typedCondition(input.value, this.#attributes)]
+    if (condition) input.value = ""
+    this.#set(condition ?? {})
+    if (condition) return
+    if (place && this.#kinds.includes(place.kind ?? "")) location.hash = link(place)
+    else this.#opensMatch = input.value.trim() !== ""
+  }
+
+  /** @param {string | undefined} text @param {any[]} actors */
+  #openMatch(text = "", actors) {
+    this.#opensMatch = false
+    const exact = actors.filter(({ key }) => key.join("/") === text.trim())
+    const [match] = [exact, actors].find(matches => matches.length === 1) ?? []
+    if (match) location.hash = toActor(match)
+  }
+}
+
+/** @param {string} value @param {string} text @returns {[string, string]} */
+const pair = (value, text) => [value, text]
+
+/** @param {any[]} actors */
+function table(actors) {
+  const now = Date.now()
+  const hasAttributes = actors.some(({ attributes }) => Object.keys(attributes ?? {}).length > 0)
+  const headings = ["Key", "Kind", hasAttributes && "Attributes", "Status", "Details",
+    "Since"].filter(Boolean)
+  return actors.length > 0 && h("table.list.actors",
+    h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))),
+    h("tbody", actors.map(actor => h("tr", { key: addressOf(actor) },
+      h("td.address", h("a", { href: toActor(actor) }, keyText(actor.key))), h("td.kind", actor.kind),
+      hasAttributes && h("td.attributes", attributeLinks(actor.attributes, 3)),
+      h("td", badge(actor.run?.status)), h("td.glance", glance(actor.run)),
+      h("td.time", actor.run && since(actor.run.since, now))))))
+}
+
+customElements.define("actor-list", ActorList)

@@ -1,0 +1,94 @@
+import { h } from "./dom.js"
+import { json } from "./json-view.js"
+import { requestPath } from "./route.js"
+import { may } from "./session.js"
+import { View } from "./view.js"
+import { clock, count, instant, several } from "./words.js"
+
+const pageSize = 20
+
+/**
+ * The messages in each queue of an actor. Properties: `actor` as its node describes it;
+ * `command(name, values)` opens a dialog.
+ */
+export class ActorQueues extends View {
+  /** @type {any} */
+  actor
+  /** @type {(name: string, values: object) => void} */
+  command = () => {}
+  /** For each queue, the IDs after which its pages start, up to the page shown. @type {Map<string, any[]>} */
+  #pages = new Map()
+
+  render() {
+    const { value, error } = this.polls.get(`${requestPath(this.actor)}/queues`)
+    return h("div.cards",
+      error && h("p.error", { role: "alert" }, `Cannot list queues: ${error.message}`),
+      value?.queues.length === 0 && h("p.empty", "This kind declares no queues."),
+      value ? value.queues.map(queue => this.#queue(queue, value.queues)) : !error
+        && h("p.notice", "Loading…"))
+  }
+
+  /** @param {any} queue @param {any[]} all */
+  #queue(queue, all) {
+    const { name, capacity, deadLetter } = queue
+    const sources = all.filter(other => other.deadLetter === name).map(other => other.name)
+    const facts = [
+      `${several(queue.count, "message")}${capacity ? ` (capacity ${count(capacity)})` : ""}`,
+      !capacity && "not declared by the deployed code",
+      deadLetter && `dead letters go to “${deadLetter}”`,
+      sources.length > 0 && `dead letters of ${sources.map(source => `“${source}”`).join(", ")}`,
+    ]
+    return h("section.card", { key: name },
+      h("div.heading", h("h2", name, " ", h("small", facts.filter(Boolean).join(" · "))),
+        queue.count > 1 && sources.length > 0 && may("operate") && h("button", {
+          onclick: () => this.command("redeliver", { from: name, sources }),
+        }, "Redeliver all…"),
+        capacity && may("call") && h("button", {
+          "aria-label": `Send a message to ${name}`, onclick: () => this.command("send", { queue: name }),
+        }, "Send a message…")),
+      queue.count > 0 && this.#messages(name, sources))
+  }
+
+  /** @param {string} queue @param {string[]} sources the queues whose dead letters it receives */
+  #messages(queue, sources) {
+    const starts = this.#pages.get(queue) ?? []
+    const path = `${requestPath(this.actor)}/queues/${encodeURIComponent(queue)}`
+    const { value, error } = this.polls.get(`${path}?limit=${pageSize}&after=${starts.at(-1) ?? 0}`)
+    const turnTo = next => () => {
+      this.#pages.set(queue, next)
+      this.update()
+    }
+    const { messages = [], more } = value ?? {}
+    return [
+      error && h("p.error", { role: "alert" }, `Cannot list messages: ${error.message}`),
+      messages.length > 0 && h("table.list.messages",
+        h("thead", h("tr",
+          ["ID", "Body", "Enqueued", "Actions"].map(text => h("th", { scope: "col" }, text)))),
+        h("tbody", messages.map(message => this.#row(message, queue, sources)))),
+      (starts.length > 0 || more) && h("p.buttons",
+        h("button", { disabled: starts.length === 0, onclick: turnTo(starts.slice(0, -1)) }, "Previous"),
+        h("button", { disabled: !more, onclick: turnTo([...starts, messages.at(-1)?.id]) }, "Next")),
+    ]
+  }
+
+  /** @param {any} message @param {string} from @param {string[]} sources */
+  #row({ id, body, enqueuedAt, availableAt, priority, delivery, sender }, from, sources) {
+    const now = Date.now()
+    const notes = [
+      sender && `sent by ${sender}`, priority > 0 && `priority ${priority}`,
+        delivery > 1 && `delivery ${delivery}`,
+      (instant(availableAt) ?? 0) > now && `delayed until ${clock(availableAt, now)}`,
+    ]
+    const button = (name, label) => h("button", {
+      "aria-label": `${label} message ${id}`, onclick: () =>
+        this.command(name, { from, message: id, sources }),
+    }, `${label}…`)
+    return h("tr", { key: String(id) },
+      h("td.time", String(id)), h("td.cause", json(body)),
+      h("td", clock(enqueuedAt, now), h("div.quiet", notes.filter(Boolean).join(", "))),
+      h("td.actions", may("operate")
+        && [sources.length > 0 && button("redeliver", "Redeliver"), button("cancelMessage", "Cancel")]))
+  }
+}
+
+customElements.define("actor-queues", ActorQueues)

@@ -1,0 +1,71 @@
+// Translates the home page's URL into the filter of the node's search.
+
+import { groups } from "./statuses.js"
+
+/** @typedef {Record<string, string>} Query the parameters after `#/?` */
+
+/** The filters that have no field of their own, with their labels. */
+const labels = { status: "status", step: "step", errorType: "error type", error: "error", parent: "parent" }
+const passedOn = ["q", "kind", "older", "newer", ...Object.keys(labels)]
+const comparisons = { gt: ">", gte: "≥", lt: "<", lte: "≤", prefix: "starts with" }
+
+/**
+ * @param {Query} query `group` names several statuses, and `none` lists the filters that must be empty
+ * @returns {URLSearchParams}
+ */
+export function filterOf(query) {
+  const filter = new URLSearchParams()
+  for (const [name, value] of Object.entries(query)) {
+    if (value.trim() && (passedOn.includes(name) || name.startsWith("attr."))) {
+      filter.set(name, name === "q" ? value.trim() : value)
+    }
+  }
+  if (!query.status) for (const status of groups[query.group]?.statuses ?? []) filter.append("status", status)
+  if (query.failing) filter.set("failing", "true")
+  for (const name of query.none?.split(",") ?? []) if (Object.hasOwn(labels, name)) filter.set(name, "")
+  filter.sort()
+  return filter
+}
+
+/**
+ * The query that selects one group of a count.
+ * @param {Record<string, string | null>} values
+ * @returns {Query}
+ */
+export function queryOfGroup(values) {
+  const none = Object.keys(values).filter(name => !values[name])
+  const present = Object.entries(values).flatMap(([name, value]) => value ? [[name, value]] : [])
+  return { ...Object.fromEntries(present), failing: "true", none: none.join(",") }
+}
+
+/**
+ * The filters without a field, to be shown as removable labels.
+ * @param {Query} query
+ * @returns {string[][]}
+ */
+export function chipsOf(query) {
+  return Object.entries(query).flatMap(([name, value]) => {
+    if (name === "failing") return [[name, "has an error"]]
+    if (name === "none") return [[name,
+      value.split(",").map(part => `no ${labels[part] ?? part}`).join(", ")]]
+    if (Object.hasOwn(labels, name)) return [[name, `${labels[name]}: ${value}`]]
+    const [, attribute, comparison] = name.match(/^attr\.(.*?)(?:\.(gte?|lte?|prefix))?$/s) ?? []
+    return attribute ? [[name, `${attribute} ${comparisons[comparison] ?? "="} ${value}`]] : []
+  })
+}
+
+/**
+ * Reads a condition such as `customer = c-17`, `total>=100` or `error: timeout`.
+ * @param {string} text
+ * @param {string[]} attributes the names that the node has indexed
+ * @returns {Query | undefined} undefined for any other text, which is searched as it is
+ */
+export function typedCondition(text, attributes) {
+  const [, typed = "", operator, quoted] = text.trim().match(/^([\w-]+)\s*(>=|<=|[=:<>])\s*(.+)$/s) ?? []
+  const value = quoted?.replace(/^["“](.*)["”]$/s, "$1")
+  const find = names => names.find(name => name.toLowerCase() === typed.toLowerCase())
+  const suffix = { ">": ".gt", ">=": ".gte", "<": ".lt", "<=": ".lte" }[operator] ?? ""
+  if (find(attributes)) return { [`attr.${find(attributes)}${suffix}`]: value }
+  const name = !suffix && find(Object.keys(labels))
+  return name ? { [name]: value } : undefined
+}
