@@ -114,7 +114,7 @@ package struct LimitQueue: Sendable {
         }
         progress.grants += audit(at: now).filter { canNotify($0.id.source) }
         if waiters.isEmpty, holders.isEmpty {
-            // The key is deleted when nothing of it can delay a step any more.
+            // The key is deleted when its state can no longer delay a step.
             let end = max(header.pausedUntil, rule.rate.flatMap(header.window.end) ?? 0)
             progress.deadline = end > 0 ? end : nil
         }

@@ -175,7 +175,10 @@ final class StepClaims {
 
     private func deliver(_ claim: StepClaim) {
         guard isDeliverable(claim) else { return }
-        if log.actors[claim.record.actor] == nil { log.actors.wake(claim.record.actor) }
+        if log.actors[claim.record.actor] == nil {
+            log.actors.wake(claim.record.actor)
+            log.actors[claim.record.actor]?.runState.permits.wasWokenForStep = true
+        }
         guard isDeliverable(claim) else { return }
         guard let actor = log.actors[claim.record.actor] else { return giveUp(claim) }
         guard actor.lifecycle.isActive, actor.turn == nil else {

@@ -23,6 +23,7 @@ final class RunState: @unchecked Sendable {
     var compensations = Compensations.State()
     var forks = ForkRunner.State()
     var stops = StopGate.State()
+    var permits = StepPermits.State()
     var waits = RunWaits.State()
     var traces = RunTraces.State()
     var catchUp: CatchUp.State?

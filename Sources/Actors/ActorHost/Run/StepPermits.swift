@@ -9,6 +9,11 @@ import WorkflowCore
 ///
 /// The wait has no history entry. A replay reaches the step again, and finds its claim by the step's path.
 struct StepPermits {
+    struct State {
+        /// Whether the actor was loaded only to run a queued step.
+        var wasWokenForStep = false
+    }
+
     private enum Access {
         case granted(StepClaim?)
         /// Without a claim, the outbox was full and the step asks again shortly.
@@ -23,7 +28,12 @@ struct StepPermits {
     private var ownClaims: [StepClaim] { run.host.claims?[run.host.id] ?? [] }
 
     /// Whether the run only waits, and at least one step waits for a permit.
-    var isQueued: Bool { !ownClaims.isEmpty && run.state.core.isWaiting }
+    private var isQueued: Bool { !ownClaims.isEmpty && run.state.core.isWaiting }
+
+    /// Whether `idleMax` applies. A backlog that drains must not fill the memory with idle actors either.
+    var hibernatesEarly: Bool {
+        isQueued || run.state.permits.wasWokenForStep && (run.state.core.isWaiting || run.state.core.isClosed)
+    }
 
     /// Whether an attempt must pass `request`.
     func areNeeded(for request: StepRequest, isHeld: Bool) -> Bool {

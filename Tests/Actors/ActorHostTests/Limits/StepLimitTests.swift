@@ -205,6 +205,35 @@ import WorkflowTrials
         }
     }
 
+    private struct ShortLived: Registry {
+        struct Job: DurableActor {
+            let retention = RetentionPolicy(idle: .hours(1))
+            struct Queues: Declarations { let start = Queue<Int>() }
+
+            func run(_ workflow: inout Workflow<Self>) async throws {
+                if workflow.key.parts == ["idle"] { _ = try await workflow.next("wait", from: \.start) }
+                try await workflow.step("call", limit: .concurrency("api", 1)) {}
+            }
+        }
+        let lab = Job()
+    }
+
+    @Test func aQueuedRunDoesNotExpireAsIdle() async throws {
+        _ = try await Trial { _ in ShortLived() }.run(.hibernatedAtEveryWait) { node in
+            try await node.override(#"{"concurrency":0}"#)
+            try await node.arrive("a")
+            try await node.hibernate("a")
+            node.clock.advance(by: .hours(1))
+            try await node.create("lab", "idle")
+            try await node.until("the idle run expires") {
+                node.clock.advance(by: .minutes(1))
+                return try await node.refusal("lab", "idle", .describe) != nil
+            }
+            #expect(try await node.describe("lab", "a").status == "waiting")
+            return true
+        }
+    }
+
     private struct OtherProgram: Registry {
         struct Other: DurableActor {}
         let other = Other()
