@@ -26,6 +26,8 @@ struct Expiry: Feature {
     /// The start of the retention period; nil if the ticket does not exist.
     private var lastUse: Timestamp?
     private var isKept = false
+    /// False in the models of other targets, and in scripts without this feature.
+    private var isInUse = false
 
     static var targets: [String] { [ActorKeys.deployment] }
     static var closing: [Operation] { [.wait] }
@@ -38,6 +40,7 @@ struct Expiry: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         let (world, deployment) = (actor.world, actor.deployment)
         let now = deployment.clock.reading().wall
+        isInUse = true
         switch operation {
         case .use:
             let response = try await world.send(.POST, "\(Self.path)/actions/read")
@@ -64,6 +67,7 @@ struct Expiry: Feature {
     }
 
     mutating func check(_ actor: TestActor) async throws {
+        guard isInUse else { return }
         let response = try await actor.world.get(Self.path)
         guard let lastUse else {
             return try verify(response.status == 404, "a deleted actor stays deleted", "\(response)")
