@@ -19,6 +19,10 @@ let jwtKit: Target.Dependency = .product(
     name: "JWTKit", package: "jwt-kit", condition: .when(traits: ["JWT"]))
 let metrics: Target.Dependency = .product(name: "CoreMetrics", package: "swift-metrics")
 let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
+let nioSSL: Target.Dependency = .product(name: "NIOSSL", package: "swift-nio-ssl")
+
+/// A dependency that only builds with the `TLS` trait.
+func withTLS(_ name: String) -> Target.Dependency { .target(name: name, condition: .when(traits: ["TLS"])) }
 
 // MARK: The floors
 
@@ -141,7 +145,7 @@ let package = Package(
     products: [
         .library(name: "Apus", targets: ["Apus"]),
         .library(name: "ApusNode", targets: ["ApusNode"]),
-        .library(name: "ApusClient", targets: ["ApusClient"]),
+        .library(name: "ApusClient", targets: ["ApusClient", "ApusClientTLS"]),
         .library(name: "ApusHTTP", targets: ["ApusHTTP"]),
         .library(name: "ApusModels", targets: ["ApusModels"]),
         .library(name: "ApusProviders", targets: ["ApusProviders"]),
@@ -235,14 +239,17 @@ let package = Package(
         core("SessionCore", in: "Gateway", ["ClientProtocol"]),
         driver("JWTAuthentication", in: "Gateway", ["AccessCore", "ClientProtocol", jwtKit, logging]),
         driver("ReplyChannels", in: "Gateway", ["ClientProtocol"]),
-        driver("TLSChannel", in: "Gateway", ["TLSStream", "CApusOpenSSL"] + nio),
+        driver("NodeTransport", in: "Gateway", ["ClientRouting"] + nio),
+        driver(
+            "ApusTLS", in: "Gateway", [nioSSL, .product(name: "NIOTLS", package: "swift-nio")] + nio),
+        driver("ApusClientTLS", in: "Gateway", ["NodeTransport", withTLS("ApusTLS")]),
+        driver("HTTPRequests", in: "Gateway", ["ApusTLS", "ClientRouting", "NodeTransport", httpClient]),
         inC("CApusInspector", embedding: "inspector"),
-        host("HTTPCalls", in: "Gateway", nio),
+        host("GatewayTLS", in: "Gateway", ["ApusTLS", "ClientGateway", logging]),
         host(
             "ClientGateway", in: "Gateway",
             [
-                "ApusTracing", "CApusInspector", "AccessCore", "ClientProtocol", "SessionCore", "TLSChannel",
-                "TLSStream",
+                "ApusTracing", "CApusInspector", "AccessCore", "ClientProtocol", "SessionCore",
                 "CApusOpenSSL", "ReplyChannels", logging,
             ] + nio),
 
@@ -286,13 +293,14 @@ let package = Package(
             "ApusClient",
             [
                 "Apus", "ApusTracing", "StreamCore", "ConnectionCore", "ClientProtocol", "ClientRouting",
-                "HTTPCalls", logging,
+                "NodeTransport", logging,
             ]
                 + nio),
         host(
             "ApusHTTP", in: "API",
             [
-                "Apus", "ApusTracing", "ApusEventStream", "ClientProtocol", "HTTPCalls", "SQLValues", deque,
+                "Apus", "ApusTracing", "ApusEventStream", "ClientProtocol", "HTTPRequests", "SQLValues",
+                deque,
                 httpClient,
             ] + nio),
         host(
@@ -303,7 +311,7 @@ let package = Package(
             "NodeAssembly", in: "API",
             [
                 "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterHost", "ClusterMembership",
-                "DeclaredTypes", "HTTPCalls", "MembershipCore", "MeshProtocol", "PartitionStore",
+                "DeclaredTypes", "ApusClientTLS", "MembershipCore", "MeshProtocol", "PartitionStore",
                 "PlacementCore", "AccessCore", "DurableFiles", "ReplicationCore", logging,
             ] + nio),
         program(
@@ -311,7 +319,7 @@ let package = Package(
             [
                 metrics, lifecycle, "ActorHost", "Apus", "ClientGateway", "ClientProtocol",
                 "ClusterMembership", "MeshProtocol",
-                "NodeAssembly", "CApusGuests", "AccessCore", "JWTAuthentication",
+                "NodeAssembly", "CApusGuests", withTLS("GatewayTLS"), "AccessCore", "JWTAuthentication",
                 .target(name: "ApusHTTP", condition: .when(traits: ["JWT"])), logging, arguments,
             ]),
         program(
@@ -325,17 +333,18 @@ let package = Package(
         program(
             "OperatorCommands", in: "Tools",
             [
-                "ApusClient", "HTTPCalls", "ClientProtocol", "SQLValues", "SQLiteDriver", "PartitionStore",
+                "ApusClient", "ApusClientTLS",
+                "HTTPRequests", "ClientProtocol", "SQLValues", "SQLiteDriver", "PartitionStore",
                 "DurableFiles", "WorkflowCore", "AccessCore", "DeclaredTypes", arguments,
             ] + nio),
         program(
             "LoadVerifier", in: "Tools",
-            ["ApusClient", "OperatorCommands", "HTTPCalls", "ClientProtocol", arguments] + nio),
+            ["ApusClient", "OperatorCommands", "HTTPRequests", "ClientProtocol", arguments] + nio),
         start("ApusCommand", ["OperatorCommands"]),
         start("apus-load", ["LoadVerifier"]),
 
         // Not dependencies, but siblings that the demo starts: see the goal `run` of the Makefile.
-        start("Demo", ["OperatorCommands", "HTTPCalls"] + nio),
+        start("Demo", ["OperatorCommands", "HTTPRequests"] + nio),
 
         // Examples, compiled with default settings like a user's package
         .target(
@@ -387,7 +396,7 @@ let package = Package(
         support("Linearizability"),
         support(
             "ChaosProbe",
-            ["OperatorCommands", "HTTPCalls", "ClientProtocol", "Linearizability", arguments] + nio),
+            ["OperatorCommands", "HTTPRequests", "ClientProtocol", "Linearizability", arguments] + nio),
         supportingProgram("apus-probe", ["ChaosProbe"]),
         support("FaultProxy", ["CApusLibUV", "MeshProtocol", "MeshTransport", arguments, deque]),
         supportingProgram("apus-proxy", ["FaultProxy"]),
@@ -488,7 +497,7 @@ let package = Package(
             of: "ApusHTTP", in: "API",
             [
                 "Apus", "ActorHost", "AnnouncedPrograms", "ClientGateway", "ClientProtocol", "CApusOpenSSL",
-                "FakeActors", "OutsideWorldServer", "SessionCore", "TLSChannel", "TLSStream",
+                "FakeActors", "OutsideWorldServer", "SessionCore", "GatewayTLS",
                 "WorkflowTrials", "ApusEventStream", "StubHTTPServer", logging,
             ] + nio),
         tests(
@@ -504,7 +513,7 @@ let package = Package(
                 "JWTAuthentication", "ApusTesting",
                 "ApusNode", "NodeAssembly", "ActorHost", "Apus", "ApusClient", "PartitionStore", "TestAids",
                 "ClientGateway", "OperatorCommands", "MeshTransport", "ClusterMembership", "ClientProtocol",
-                "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPCalls", "CuttingProxy",
+                "MeshProtocol", "PlacementCore", "WorkflowCore", "HTTPRequests", "CuttingProxy",
                 "PythonPrograms", logging,
                 arguments,
             ] + nio),
@@ -523,7 +532,7 @@ let package = Package(
                 "RecordedTraces", "StubHTTPServer", "ApusHTTP", "JWTAuthentication",
                 "ApusAgents",
                 "ApusClient", "ReplyChannels", "StreamCore",
-                "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "HTTPCalls",
+                "ActorHost", "Apus", "ClientGateway", "ClientProtocol", "ClusterMembership", "HTTPRequests",
                 "MeshProtocol", "MeshTransport", "NodeAssembly", "OperatorCommands", "TestAids", logging,
                 arguments,
             ] + nio),
@@ -531,7 +540,8 @@ let package = Package(
             "ReadmeTests", in: "API",
             ["ApusAgents", "Apus", "ApusHTTP", "ApusNode", "ApusClient", "ApusTesting"]),
 
-        tests("OperatorTests", in: "Tools", ["OperatorCommands", "HTTPCalls", "ClientProtocol", arguments]),
+        tests(
+            "OperatorTests", in: "Tools", ["OperatorCommands", "HTTPRequests", "ClientProtocol", arguments]),
         tests(
             of: "LoadVerifier", in: "Tools",
             [

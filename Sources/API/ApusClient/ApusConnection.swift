@@ -4,6 +4,7 @@ import ClientRouting
 import Logging
 import NIOCore
 import NIOPosix
+import NodeTransport
 import Synchronization
 
 /// An untyped connection to a node or a cluster, for any number of actors and callers.
@@ -34,6 +35,7 @@ public final class ApusConnection: Sendable {
     let state: Mutex<State>
     let loop: any EventLoop
     let configuration: ClientConfiguration
+    let dialer: NodeDialer
     private let logger: Logger
 
     /// Creates a connection to one node and its cluster. The first request, or `connect()`, opens it.
@@ -51,9 +53,9 @@ public final class ApusConnection: Sendable {
 
     /// Creates a connection to a cluster. The first request, or `connect()`, opens it.
     ///
-    /// `nodes` contains URLs in the form `http://HOST:PORT`. Pass `session` only to continue an earlier
-    /// session.
-    /// - Throws: ``ClientConfigurationError`` if a URL is invalid or the list is empty.
+    /// `nodes` contains URLs in the form `http://HOST:PORT` or `https://HOST:PORT`. Pass `session` only to
+    /// continue an earlier session.
+    /// - Throws: ``ClientConfigurationError`` if the list is empty, or a URL or the TLS settings are invalid.
     public convenience init(
         nodes: [String], configuration: ClientConfiguration = .init(), session: SessionID? = nil,
         group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
@@ -63,7 +65,7 @@ public final class ApusConnection: Sendable {
         for node in nodes {
             guard let address = NodeAddress(node) else {
                 throw ClientConfigurationError(
-                    description: "\"\(node)\" is not a valid node URL; expected http://HOST:PORT")
+                    description: "\"\(node)\" is not a valid node URL; expected \(NodeAddress.forms)")
             }
             seeds.append(address)
         }
@@ -72,6 +74,10 @@ public final class ApusConnection: Sendable {
         }
         self.init(
             seeds: seeds, configuration: configuration, session: session, group: group, logger: logger)
+        guard let secure = seeds.first(where: \.isSecure) else { return }
+        do { try dialer.loadTLS() } catch {
+            throw ClientConfigurationError(description: "\(secure): \(error)")
+        }
     }
 
     init(
@@ -80,6 +86,7 @@ public final class ApusConnection: Sendable {
     ) {
         self.configuration = configuration
         self.logger = logger
+        dialer = NodeDialer(caFile: configuration.caFile)
         loop = group.next()
         var generator = SystemRandomNumberGenerator()
         let core = RoutingCore(
@@ -212,10 +219,14 @@ public final class ApusConnection: Sendable {
 
     private func openSocket(_ link: LinkID, _ address: NodeAddress) {
         let owner = LinkSocket(connection: self, link: link)
-        ConnectionSocket.connect(address, on: loop, within: configuration.connectTimeout, owner: owner)
-            .whenFailure { [logger] error in
+        dialer.connect(to: address, on: loop, within: configuration.connectTimeout)
+            .flatMapThrowing { try ConnectionSocket.upgrade($0, host: address.authority, owner: owner) }
+            .whenFailure { [self] error in
                 logger.debug("cannot connect to \(address)", metadata: ["error": "\(error)"])
-                owner.socketClosed()
+                guard case HTTPFailure.tls(let problem) = error else { return owner.socketClosed() }
+                decide(isOnLoop: true) { core, now, effects in
+                    core.rejected(link, because: problem, now: now, &effects)
+                }
             }
     }
 }

@@ -23,10 +23,10 @@ public final class Client<R: Registry>: Sendable {
     /// Creates a client that connects to a node on its first request.
     /// - Parameters:
     ///   - registry: The registry's type. No actors run in the client.
-    ///   - node: The node's URL, as `http://HOST:PORT`.
+    ///   - node: The node's URL, as `http://HOST:PORT` or `https://HOST:PORT`.
     ///   - configuration: The token, timeouts and limits.
     ///   - logger: The logger.
-    /// - Throws: ``ClientConfigurationError`` if the URL is invalid.
+    /// - Throws: ``ClientConfigurationError`` if the URL or the TLS settings are invalid.
     public init(
         _ registry: R.Type = R.self, node: String = "http://127.0.0.1:7420",
         configuration: ClientConfiguration = .init(), logger: Logger = Logger(label: "apus.client")
@@ -37,10 +37,10 @@ public final class Client<R: Registry>: Sendable {
     /// Creates a client that connects to a cluster on its first request.
     /// - Parameters:
     ///   - registry: The registry's type. No actors run in the client.
-    ///   - nodes: The URLs of some nodes, as `http://HOST:PORT`. The client discovers the others.
+    ///   - nodes: The URLs of some nodes, with the scheme `http` or `https`. The client discovers the others.
     ///   - configuration: The token, timeouts and limits.
     ///   - logger: The logger.
-    /// - Throws: ``ClientConfigurationError`` if a URL is invalid or the list is empty.
+    /// - Throws: ``ClientConfigurationError`` if the list is empty, or a URL or the TLS settings are invalid.
     public init(
         _ registry: R.Type = R.self, nodes: [String], configuration: ClientConfiguration = .init(),
         logger: Logger = Logger(label: "apus.client")
@@ -60,7 +60,7 @@ public final class Client<R: Registry>: Sendable {
     public func close() async { await connection.close() }
 }
 
-/// The error for an invalid node URL.
+/// The error for an invalid node URL or invalid TLS settings.
 public struct ClientConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String
 }

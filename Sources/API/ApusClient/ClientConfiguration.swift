@@ -4,6 +4,8 @@ import ClientProtocol
 public struct ClientConfiguration: Sendable {
     /// The access token, for nodes that require authentication.
     public var accessToken: String?
+    /// A PEM file with the certificate authorities to trust for `https` URLs. The default is the system's.
+    public var caFile: String?
     /// The maximum number of pending requests. Further requests fail with `ClientError.tooManyRequests`.
     public var pendingMax = 10_000
     /// The maximum number of unread events. A subscription that exceeds it ends.

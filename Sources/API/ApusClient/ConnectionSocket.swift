@@ -1,8 +1,6 @@
 import ClientProtocol
-import ClientRouting
 import NIOCore
 import NIOHTTP1
-import NIOPosix
 import NIOWebSocket
 
 /// What a socket tells the connection that made it. Called on the socket's event loop.
@@ -12,7 +10,7 @@ protocol SocketOwner: AnyObject, Sendable {
     func socketClosed()
 }
 
-/// Sends the upgrade request when the TCP connection is up, and gives up on any other answer than 101.
+/// Sends the upgrade request on an established connection, and gives up on any other answer than 101.
 final class UpgradeRequestHandler: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPClientResponsePart
     typealias OutboundOut = HTTPClientRequestPart
@@ -25,13 +23,12 @@ final class UpgradeRequestHandler: ChannelInboundHandler, RemovableChannelHandle
         self.owner = owner
     }
 
-    func channelActive(context: ChannelHandlerContext) {
+    func handlerAdded(context: ChannelHandlerContext) {
         var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: ClientWire.path)
         head.headers.add(name: "host", value: host)
         head.headers.add(name: "sec-websocket-protocol", value: ClientWire.subprotocol)
         context.write(wrapOutboundOut(.head(head)), promise: nil)
         context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
-        context.fireChannelActive()
     }
 
     // The upgrade handler in front keeps the answer that upgrades; whatever comes this far is a refusal.
@@ -98,36 +95,22 @@ final class ConnectionSocket: ChannelInboundHandler {
         self.messageBytesMax = messageBytesMax
     }
 
-    /// Connects, and upgrades to WebSocket. The owner hears of the socket when that is done, or of its end.
-    static func connect(
-        _ address: NodeAddress, on loop: any EventLoop, within limit: Duration, owner: any SocketOwner
-    ) -> EventLoopFuture<any Channel> {
-        let upgrader = ClientUpgrader(owner: owner, frameBytesMax: 16 << 20)
-        let request = NIOLoopBoundBox<UpgradeRequestHandler?>.makeEmptyBox(
-            valueType: UpgradeRequestHandler.self, eventLoop: loop)
-        return ClientBootstrap(group: loop)
-            .connectTimeout(TimeAmount(limit))
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    let handler = UpgradeRequestHandler(host: address.host, owner: owner)
-                    request.value = handler
-                    try channel.pipeline.syncOperations.addHTTPClientHandlers(
-                        leftOverBytesStrategy: .forwardBytes,
-                        withClientUpgrade: (
-                            upgraders: [upgrader],
-                            completionHandler: { context in
-                                request.value?.upgraded()
-                                if let handler = request.value {
-                                    context.pipeline.syncOperations.removeHandler(handler, promise: nil)
-                                }
-                                request.value = nil
-                            }
-                        ))
-                    try channel.pipeline.syncOperations.addHandler(handler)
+    /// Upgrades a new connection to WebSocket, and tells the owner when the socket opens or closes. Call this
+    /// on the channel's event loop.
+    static func upgrade(_ channel: any Channel, host: String, owner: any SocketOwner) throws {
+        let pipeline = channel.pipeline.syncOperations
+        let request = NIOLoopBound(
+            UpgradeRequestHandler(host: host, owner: owner), eventLoop: channel.eventLoop)
+        try pipeline.addHTTPClientHandlers(
+            leftOverBytesStrategy: .forwardBytes,
+            withClientUpgrade: (
+                upgraders: [ClientUpgrader(owner: owner, frameBytesMax: 16 << 20)],
+                completionHandler: { context in
+                    request.value.upgraded()
+                    context.pipeline.syncOperations.removeHandler(request.value, promise: nil)
                 }
-            }
-            .connect(host: address.host, port: address.port)
+            ))
+        try pipeline.addHandler(request.value)
     }
 
     func handlerAdded(context: ChannelHandlerContext) {

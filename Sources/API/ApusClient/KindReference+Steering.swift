@@ -2,8 +2,8 @@ import ApusIdentifiers
 import ClientProtocol
 import ClientRouting
 import Foundation
-import HTTPCalls
 import NIOHTTP1
+import NodeTransport
 import Synchronization
 
 /// The outcome of a management command for many actors.
@@ -75,14 +75,22 @@ extension ApusConnection {
     fileprivate func get(_ path: String) async throws -> [UInt8] {
         let deadline = ContinuousClock.now + configuration.timeout
         var tries = 0
+        var rejections: Set<NodeAddress> = []
         while true {
             guard status != .closed else { throw ClientError.closed }
             let nodes = state.withLock { $0.core.addresses }
             let node = nodes[tries % nodes.count]
-            let reply = try? await HTTPCaller(
-                host: node.host, port: node.port, token: configuration.accessToken
-            )
-            .send(.GET, path, timeout: configuration.timeout / 3)
+            var reply: HTTPReply?
+            do throws(HTTPFailure) {
+                reply = try await dialer.send(
+                    .GET, path, to: node, token: configuration.accessToken, responseBytesMax: 256 << 20,
+                    timeout: configuration.timeout / 3)
+            } catch .tls(let problem) {
+                rejections.insert(node)
+                if rejections.isSuperset(of: nodes) {
+                    throw ActorError(.tlsFailed, "cannot connect to \(node): \(problem)")
+                }
+            } catch {}
             if let reply, reply.isSuccess { return reply.body }
             let error = reply.flatMap {
                 try? JSONDecoder().decode(RefusalDocument.self, from: Data($0.body))

@@ -1,4 +1,5 @@
 import Apus
+import ApusTLS
 import AsyncHTTPClient
 import NIOCore
 import NIOHTTPCompression
@@ -17,8 +18,7 @@ struct ConnectionSettings: Sendable {
 
     init(environment: [String: String]) {
         self.environment = environment.filter { !$0.value.isEmpty }
-        tls = Self.tls(
-            file: self.environment["SSL_CERT_FILE"], directories: environment["SSL_CERT_DIR"] ?? "")
+        tls = .client(environment: environment)
     }
 
     func configuration(proxy: HTTPClient.Configuration.Proxy?) -> HTTPClient.Configuration {
@@ -35,30 +35,6 @@ struct ConnectionSettings: Sendable {
         // The step retries, with its own policy.
         configuration.connectionPool.retryConnectionEstablishment = false
         return configuration
-    }
-
-    private static func tls(file: String?, directories: String) -> TLSConfiguration {
-        var tls = TLSConfiguration.makeClientConfiguration()
-        tls.minimumTLSVersion = .tlsv12
-        // BoringSSL's default list lacks Ed25519 and P-521, which private authorities use.
-        tls.verifySignatureAlgorithms = [
-            .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384,
-            .rsaPssRsaeSha384, .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512,
-            .ed25519,
-        ]
-        if let file { tls.trustRoots = .file(file) }
-        for directory in directories.split(separator: ":") {
-            // The system's bundle already contains the certificates of the system's directory.
-            let system = "/etc/ssl/certs"
-            if directory == system, [nil, system + "/ca-certificates.crt"].contains(file) { continue }
-            // NIOSSL accepts no directory as an additional root. OpenSSL reads only names like `5f3a9c01.0`.
-            let names = (try? FileManager.default.contentsOfDirectory(atPath: String(directory))) ?? []
-            let certificates = names.filter { $0.last?.isNumber == true }.flatMap {
-                (try? NIOSSLCertificate.fromPEMFile("\(directory)/\($0)")) ?? []
-            }
-            tls.additionalTrustRoots.append(.certificates(certificates))
-        }
-        return tls
     }
 
     /// Returns the proxy for a server, or `nil` for a direct connection.

@@ -1,4 +1,5 @@
 import Apus
+import ApusTLS
 import ApusTracing
 import AsyncHTTPClient
 import NIOCore
@@ -63,8 +64,8 @@ final class HTTPTransport: Sendable {
         let proxy = try settings.proxy(for: address.server)
         let timeout = [call.timeout, StepAttempt.current?.timeout].compactMap { $0 }.min()
         var resends = call.isRepeatable ? Self.resendsMax : 0
-        let ownPool = HostnameCheck.host(address.server.host)
-        var check = HostnameCheck(for: address.server)
+        let ownPool = address.server.isSecure ? HostnameCheck(exactly: address.server.host) : .unnecessary
+        var check: HostnameCheck = ownPool == .unnecessary ? .unnecessary : .anyHost
         if check == .anyHost, clients.withLock({ $0.keys.contains { $0.check == ownPool } }) {
             check = ownPool
         }
@@ -82,7 +83,7 @@ final class HTTPTransport: Sendable {
                 return HTTPStream(try await exchange.head(), exchange, bytesMax: call.answerBytesMax)
             } catch let failure as HostnameCheck.Failure {
                 guard check == .anyHost, failure.covers(address.server.host) else {
-                    throw HTTPCallError.unreachable(TransportFailure.wrongHost)
+                    throw HTTPCallError.unreachable(TLSProblem.wrongHost)
                 }
                 check = ownPool
             } catch {

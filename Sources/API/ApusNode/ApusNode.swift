@@ -52,8 +52,9 @@ public enum ApusNode {
             command.logFormat == .json
             ? Logger(label: "apus") { JSONLogHandler(label: $0) } : Logger(label: "apus")
         logger.logLevel = command.logLevel
+        let listen = try command.mainAddress
         var configuration = NodeConfiguration(
-            dataDirectory: command.data, host: command.listen.host, port: command.listen.port,
+            dataDirectory: command.data, host: listen.host, port: listen.port,
             cluster: command.membership.configuration)
         try command.threads.apply(to: &configuration)
         try command.capacity.apply(to: &configuration.settings)
@@ -62,10 +63,11 @@ public enum ApusNode {
         configuration.gateway.origins = try command.origins
         configuration.mcpKinds = command.mcp
         configuration.gateway.servesInspector = !command.noInspector
-        configuration.gateway.secure = try command.secure.listener
+        configuration.gateway.secure = try command.secure.listener(isOnlyPort: command.listen.address == nil)
         configuration.gateway.access = try command.access.policy
         try await configuration.gateway.access.accept(try command.jwt.issuers, logger: logger)
-        if let warning = command.access.warning(listeningOn: command.listen.host) {
+        let hosts = [listen.host, configuration.gateway.secure?.host].compactMap { $0 }
+        if let warning = hosts.lazy.compactMap(command.access.warning(listeningOn:)).first {
             logger.warning("\(warning)")
         }
         if let seconds = command.idleSeconds { configuration.settings.idleOverride = .seconds(seconds) }
@@ -74,9 +76,9 @@ public enum ApusNode {
         let signals = StopSignals()
         let data = "data in \(command.data)"
         let (port, securePort, stop) = try await start(registry, configuration, logger)
-        say("listening on \(command.listen.host):\(port), \(data)")
+        say("listening on \(listen.host):\(port), \(data)")
         if let secure = configuration.gateway.secure, let securePort {
-            say("with TLS on \(secure.host):\(securePort)")
+            say("with TLS on \(secure.host):\(securePort)\(secure.isOnlyPort ? ", no plain-text port" : "")")
         }
         let name = await signals.next()
         say("\(name): stopping")

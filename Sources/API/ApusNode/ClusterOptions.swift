@@ -1,4 +1,5 @@
 import ArgumentParser
+import ClientRouting
 import ClusterMembership
 import MeshProtocol
 import NodeAssembly
@@ -34,11 +35,11 @@ struct ClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The address that clients use to reach this node, if it differs from --listen. Environment: \
-            APUS_ADVERTISE_CLIENTS.
+            The address that clients use to reach this node, if it differs from --listen. Use \
+            https://HOST:PORT for a TLS port. Environment: APUS_ADVERTISE_CLIENTS.
             """,
-            valueName: "host:port"))
-    var advertiseClients: ListenAddress?
+            valueName: "url"))
+    var advertiseClients: ClientURL?
 
     @Option(
         help: """
@@ -50,10 +51,18 @@ struct ClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            If the data directory is empty, join the cluster through the member with this client address. \
-            Environment: APUS_JOIN.
-            """, valueName: "host:port"))
-    var join: ListenAddress?
+            If the data directory is empty, join the cluster through the member with this client address: \
+            HOST:PORT or https://HOST:PORT. Environment: APUS_JOIN.
+            """, valueName: "url"))
+    var join: ClientURL?
+
+    @Option(
+        help: ArgumentHelp(
+            """
+            A PEM file with the certificate authorities to trust when joining through an https URL, instead \
+            of the system's. Environment: APUS_CA_FILE.
+            """, valueName: "file"))
+    var caFile: String?
 
     @Option(
         help: ArgumentHelp(
@@ -79,14 +88,19 @@ struct ClusterOptions: ParsableArguments {
         guard journalMibs.map({ 1...65_536 ~= $0 }) ?? true else {
             throw ValidationError("--journal-mib must be between 1 and 65536")
         }
-        for name in ["APUS_MESH", "APUS_ADVERTISE", "APUS_ADVERTISE_CLIENTS", "APUS_JOIN"] {
+        for name in ["APUS_ADVERTISE_CLIENTS", "APUS_JOIN"] {
+            if let text = ServeCommand.environment(name), ClientURL(argument: text) == nil {
+                throw ValidationError("\(name) is \"\(text)\"; expected HOST:PORT or https://HOST:PORT")
+            }
+        }
+        for name in ["APUS_MESH", "APUS_ADVERTISE"] {
             if let text = ServeCommand.environment(name), ListenAddress(argument: text) == nil {
                 throw ValidationError("\(name) is \"\(text)\"; expected HOST:PORT")
             }
         }
         guard let configuration else {
             guard advertise == nil, dialFrom == nil, advertiseClients == nil, zone == nil, join == nil,
-                tokenFile == nil, journalMib == nil
+                tokenFile == nil, journalMib == nil, caFile == nil
             else { throw ValidationError("cluster options require --mesh HOST:PORT") }
             return
         }
@@ -103,11 +117,15 @@ struct ClusterOptions: ParsableArguments {
         cluster.advertisedMesh = (advertise ?? Self.address("APUS_ADVERTISE"))?.meshAddress
         cluster.journalBytesMax = journalMibs.map { $0 << 20 }
         cluster.dialFrom = dialFrom ?? ServeCommand.environment("APUS_DIAL_FROM")
-        cluster.advertisedClients =
-            (advertiseClients ?? Self.address("APUS_ADVERTISE_CLIENTS"))?.meshAddress
+        let clients = advertiseClients ?? Self.url("APUS_ADVERTISE_CLIENTS")
+        cluster.advertisedClients = clients.map {
+            MeshAddress(host: $0.address.host, port: UInt16($0.address.port))
+        }
+        cluster.advertisesTLS = clients.flatMap { $0.hasScheme ? $0.address.isSecure : nil }
+        cluster.caFile = caFile ?? ServeCommand.environment("APUS_CA_FILE")
         cluster.zone = zone ?? ServeCommand.environment("APUS_ZONE") ?? ""
         if let seed, let file {
-            cluster.join = UnattendedJoin(seed: seed.meshAddress.description, tokenFile: file)
+            cluster.join = UnattendedJoin(seed: seed.address.description, tokenFile: file)
         }
         return cluster
     }
@@ -116,10 +134,26 @@ struct ClusterOptions: ParsableArguments {
         journalMib ?? ServeCommand.environment("APUS_JOURNAL_MIB").flatMap { Int($0) }
     }
 
-    private var seed: ListenAddress? { join ?? Self.address("APUS_JOIN") }
+    private var seed: ClientURL? { join ?? Self.url("APUS_JOIN") }
     private var file: String? { tokenFile ?? ServeCommand.environment("APUS_TOKEN_FILE") }
 
     private static func address(_ name: String) -> ListenAddress? {
         ServeCommand.environment(name).flatMap { ListenAddress(argument: $0) }
+    }
+
+    private static func url(_ name: String) -> ClientURL? {
+        ServeCommand.environment(name).flatMap { ClientURL(argument: $0) }
+    }
+}
+
+/// The address of a client port, with an optional scheme.
+struct ClientURL: ExpressibleByArgument, Sendable {
+    let address: NodeAddress
+    let hasScheme: Bool
+
+    init?(argument: String) {
+        guard let address = NodeAddress(argument) else { return nil }
+        self.address = address
+        hasScheme = argument.contains("://")
     }
 }

@@ -1,6 +1,7 @@
 import ActorHost
 import Apus
 import ClientGateway
+import ClientRouting
 import JWTAuthentication
 import Logging
 import NodeAssembly
@@ -16,6 +17,8 @@ extension ApusNode {
         public var host: String
         /// The port to listen on, or 0 for any free port.
         public var port: Int
+        /// PEM files with a certificate chain and its private key. If you set them, the port serves only TLS.
+        public var tls: (certificate: String, key: String)?
         /// Overrides each kind's idle time before hibernation.
         public var idle: Duration?
         /// Web pages that may call the node, such as `https://shop.example`.
@@ -94,6 +97,12 @@ extension ApusNode {
         try await node.gateway.access.accept(configuration.jwtIssuers, logger: configuration.logger)
         for name in configuration.allowedHosts { node.gateway.access.hosts.allow(name) }
         node.diskReserveBytes = configuration.diskReserveBytes
+        node.gateway.secure = try configuration.tls.map {
+            try .init(
+                ListenAddress(host: configuration.host, port: configuration.port),
+                certificate: $0.certificate,
+                key: $0.key, isOnlyPort: true)
+        }
         node.mcpKinds = configuration.mcpKinds
         node.gateway.servesInspector = configuration.servesInspector
         node.gateway.origins = try BrowserOrigins(allowing: configuration.allowedOrigins)
@@ -118,7 +127,7 @@ extension ApusNode {
 public final class EmbeddedNode: Service {
     /// The port that clients connect to.
     public var port: Int { node.port }
-    /// The URL for clients, as `http://HOST:PORT`.
+    /// The URL for clients, as `http://HOST:PORT` or `https://HOST:PORT`.
     public let address: String
     private let node: Node
     private let failures: AsyncStream<any Error>
@@ -134,7 +143,7 @@ public final class EmbeddedNode: Service {
         self.reporting = reporting
         self.failures = failures
         self.failure = failure
-        address = "http://\(host.contains(":") ? "[\(host)]" : host):\(node.port)"
+        address = NodeAddress(host: host, port: node.port, isSecure: node.securePort != nil).url
     }
 
     /// Serves until the service group shuts down, the task is cancelled or `stop` is called. Then stops

@@ -32,9 +32,12 @@ struct ServeCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The address to listen on for clients. Port 0 selects a free port. Environment: APUS_LISTEN.",
+            """
+            The address to listen on for plain-text clients, or `none` to serve only --listen-tls. Port 0 \
+            selects a free port. Environment: APUS_LISTEN.
+            """,
             valueName: "host:port"))
-    var listen = ListenAddress(argument: Self.environment("APUS_LISTEN") ?? "") ?? .standard
+    var listen = PlainListener(argument: Self.environment("APUS_LISTEN") ?? "") ?? .standard
 
     @OptionGroup(title: "TLS") var secure: TLSOptions
 
@@ -110,9 +113,10 @@ struct ServeCommand: ParsableCommand {
     var verify: String?
 
     func validate() throws {
-        if let text = Self.environment("APUS_LISTEN"), ListenAddress(argument: text) == nil {
-            throw ValidationError("APUS_LISTEN is \"\(text)\"; expected HOST:PORT")
+        if let text = Self.environment("APUS_LISTEN"), PlainListener(argument: text) == nil {
+            throw ValidationError("APUS_LISTEN is \"\(text)\"; expected HOST:PORT or none")
         }
+        _ = try mainAddress
         if let text = Self.environment("APUS_LOG"), Logger.Level(rawValue: text) == nil {
             throw ValidationError(
                 "APUS_LOG is \"\(text)\"; expected trace, debug, info, notice, warning, error or critical")
@@ -123,6 +127,16 @@ struct ServeCommand: ParsableCommand {
         _ = try origins
         if let idleSeconds, !(idleSeconds >= 0) {
             throw ValidationError("--idle-seconds must not be negative")
+        }
+    }
+
+    /// The address of the plain-text port, or of the TLS port if that is the only one.
+    var mainAddress: ListenAddress {
+        get throws {
+            guard let address = try listen.address ?? secure.address else {
+                throw ValidationError("--listen none requires --listen-tls HOST:PORT")
+            }
+            return address
         }
     }
 
@@ -152,6 +166,23 @@ struct ServeCommand: ParsableCommand {
 extension Logger.Level: @retroactive ExpressibleByArgument {}
 
 enum LogFormat: String, ExpressibleByArgument { case text, json }
+
+/// The value of `--listen`.
+struct PlainListener: ExpressibleByArgument, Sendable {
+    /// `nil` if the node opens no plain-text port.
+    var address: ListenAddress?
+
+    static let standard = PlainListener(address: .standard)
+
+    init(address: ListenAddress?) { self.address = address }
+
+    init?(argument: String) {
+        address = ListenAddress(argument: argument)
+        guard address != nil || argument.lowercased() == "none" else { return nil }
+    }
+
+    var defaultValueDescription: String { address?.defaultValueDescription ?? "none" }
+}
 
 struct ListenAddress: ExpressibleByArgument, Sendable {
     var host: String

@@ -1,13 +1,17 @@
 import ArgumentParser
 import ClientGateway
 
+#if TLS
+import GatewayTLS
+#endif
+
 /// The flags of a port for clients that want TLS.
 struct TLSOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The HOST:PORT to listen on for TLS clients, in addition to --listen. Environment: \
-            APUS_LISTEN_TLS.
+            The HOST:PORT to listen on for TLS clients. Pass `--listen none` to disable the plain-text \
+            port. Environment: APUS_LISTEN_TLS.
             """,
             valueName: "host:port"))
     var listenTls: ListenAddress?
@@ -25,7 +29,7 @@ struct TLSOptions: ParsableArguments {
             "A PEM file with the certificate's private key. Environment: APUS_TLS_KEY.", valueName: "file"))
     var tlsKey: String?
 
-    private var address: ListenAddress? {
+    var address: ListenAddress? {
         get throws {
             guard listenTls == nil, let text = ServeCommand.environment("APUS_LISTEN_TLS") else {
                 return listenTls
@@ -46,12 +50,20 @@ struct TLSOptions: ParsableArguments {
         }
     }
 
-    var listener: GatewayConfiguration.SecureListener? {
-        get throws {
-            guard let address = try address, let certificate, let key else { return nil }
-            return GatewayConfiguration.SecureListener(
-                host: address.host, port: address.port,
-                certificate: try ServerCertificate(chain: certificate, key: key))
-        }
+    func listener(isOnlyPort: Bool) throws -> GatewayConfiguration.SecureListener? {
+        guard let address = try address, let certificate, let key else { return nil }
+        return try .init(address, certificate: certificate, key: key, isOnlyPort: isOnlyPort)
+    }
+}
+
+extension GatewayConfiguration.SecureListener {
+    init(_ address: ListenAddress, certificate: String, key: String, isOnlyPort: Bool) throws {
+        #if TLS
+        self.init(
+            host: address.host, port: address.port,
+            certificate: try ServerCertificate(chain: certificate, key: key), isOnlyPort: isOnlyPort)
+        #else
+        throw ValidationError("this program was built without TLS; enable the TLS trait of the apus package")
+        #endif
     }
 }

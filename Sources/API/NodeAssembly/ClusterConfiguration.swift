@@ -12,6 +12,10 @@ public struct ClusterConfiguration: Sendable {
     public var dialFrom: String?
     /// Where clients and other nodes reach the port for clients, if that is another address.
     public var advertisedClients: MeshAddress?
+    /// Whether the advertised client address uses TLS. The default is true only without a plain-text port.
+    public var advertisesTLS: Bool?
+    /// A PEM file with the certificate authorities to trust when joining through an `https` address.
+    public var caFile: String?
     /// The failure domain; copies of one partition keep out of each other's.
     public var zone: String
     /// Share of the partitions relative to other nodes; 0 to hold none.
@@ -57,13 +61,16 @@ public struct ClusterConfiguration: Sendable {
     }
 
     /// What the node says about itself.
-    /// - Parameter clients: where the port for clients is bound.
-    public func profile(clients: MeshAddress) -> NodeProfile {
+    /// - Parameters:
+    ///   - clients: where the port for clients is bound.
+    ///   - isSecure: Whether that port uses TLS.
+    public func profile(clients: MeshAddress, isSecure: Bool = false) -> NodeProfile {
         let address = advertisedMesh ?? mesh
         var reachable = advertisedClients ?? clients
         if reachable.isUnspecified { reachable.host = address.host }
+        let scheme = advertisesTLS ?? isSecure ? "https://" : ""
         return NodeProfile(
-            meshAddress: address.description, clientAddress: reachable.description, zone: zone,
+            meshAddress: address.description, clientAddress: scheme + reachable.description, zone: zone,
             weight: weight)
     }
 }

@@ -87,19 +87,21 @@ public final class MemberNode: Sendable {
         let configuration = try await configuration.servingTools(of: kinds, in: registry)
         let directory = try MemberDirectory.open(configuration.dataDirectory)
         let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)
-        func profile(_ port: Int) -> MeshAddress {
-            MeshAddress(host: configuration.host, port: UInt16(clamping: port))
+        func profile(_ port: Int) -> NodeProfile {
+            let only = configuration.gateway.secure.flatMap { $0.isOnlyPort ? $0 : nil }
+            let address = MeshAddress(host: only?.host ?? configuration.host, port: UInt16(clamping: port))
+            return cluster.profile(clients: address, isSecure: only != nil)
         }
         let administrator = ClusterAdministrator(
-            directory: directory, profile: cluster.profile(clients: profile(configuration.port)),
-            caller: SeedHTTPCaller(), clock: { SystemClock().reading().wall })
+            directory: directory, profile: profile(configuration.port),
+            caller: SeedHTTPCaller(caFile: cluster.caFile), clock: { SystemClock().reading().wall })
         let (access, backups) = (ClusterAccess(), BackupsInWaiting())
         let gateway = try await ClientGateway.start(
             service: service, cluster: administrator, access: access, backups: backups,
             host: configuration.host,
             port: configuration.port, configuration: try configuration.clientGateway(kinds, logger),
             logger: logger)
-        administrator.advertise(clientAddress: cluster.profile(clients: profile(gateway.port)).clientAddress)
+        administrator.advertise(clientAddress: profile(gateway.port).clientAddress)
         let node = MemberNode(
             administrator: administrator, gateway: gateway, service: service, access: access,
             backups: backups,

@@ -6,7 +6,6 @@ import NIOPosix
 import NIOWebSocket
 import SessionCore
 import Synchronization
-import TLSChannel
 
 #if canImport(Glibc)
 import Glibc
@@ -21,7 +20,7 @@ import Darwin
 ///
 /// Everything malformed ends one request or one connection with its error, never more.
 public final class ClientGateway: Sendable {
-    /// The port that is bound; the system's choice if 0 was asked for.
+    /// The plain-text port, or the TLS port if that is the only one.
     public let port: Int
     /// The port with TLS; nil without one.
     public let securePort: Int?
@@ -39,7 +38,7 @@ public final class ClientGateway: Sendable {
         connections: ConnectionRegistry, context: GatewayContext, logger: Logger
     ) {
         port = servers[0].localAddress?.port ?? 0
-        securePort = servers.count > 1 ? servers[1].localAddress?.port : nil
+        securePort = context.configuration.secure == nil ? nil : servers.last?.localAddress?.port
         self.servers = servers
         self.group = group
         self.inboxes = inboxes
@@ -78,7 +77,7 @@ public final class ClientGateway: Sendable {
         let context = GatewayContext(
             service: service, cluster: cluster, access: access, backups: backups,
             configuration: configuration, logger: logger)
-        func bootstrap(_ certificate: ServerCertificate?) -> ServerBootstrap {
+        func bootstrap(_ certificate: (any ListenerCertificate)?) -> ServerBootstrap {
             ServerBootstrap(group: group)
                 .serverChannelOption(.backlog, value: configuration.backlog)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -94,12 +93,7 @@ public final class ClientGateway: Sendable {
                         guard let inbox = inboxes[ObjectIdentifier(channel.eventLoop)] else {
                             throw ConnectionLimitReached()
                         }
-                        if let certificate {
-                            guard let session = certificate.session() else { throw ConnectionLimitReached() }
-                            let limit = TimeAmount(configuration.deadlines.handshake)
-                            try channel.pipeline.syncOperations.addHandler(
-                                TLSHandler(session, servingWithin: limit))
-                        }
+                        try certificate?.secure(channel, within: configuration.deadlines.handshake)
                         try Self.addHandlers(to: channel, context: context, inbox: inbox)
                     }.flatMapError { error in
                         // Without a handshake there is nothing to say in.
@@ -113,7 +107,9 @@ public final class ClientGateway: Sendable {
         var servers: [any Channel] = []
         var place = (host: host, port: port)
         do {
-            servers.append(try await bootstrap(nil).bind(host: host, port: port).get())
+            if configuration.secure?.isOnlyPort != true {
+                servers.append(try await bootstrap(nil).bind(host: host, port: port).get())
+            }
             if let secure = configuration.secure {
                 place = (secure.host, secure.port)
                 servers.append(

@@ -45,7 +45,7 @@ public struct GatewayConfiguration: Sendable {
     package var tracer = TraceSpan.installedTracer
     /// Receives the duration of each request, on any thread.
     package var latencyObserver: LatencyMetric.Observer?
-    /// A second port, for clients that want TLS.
+    /// The port for TLS clients.
     public var secure: SecureListener?
     /// The name that `welcome` tells clients; for people and logs.
     public var nodeName = "apus"
@@ -57,12 +57,15 @@ public struct GatewayConfiguration: Sendable {
         public var host: String
         /// 0 for any free port.
         public var port: Int
-        public var certificate: ServerCertificate
+        public var certificate: any ListenerCertificate
+        /// Whether the gateway opens no plain-text port.
+        public var isOnlyPort: Bool
 
-        public init(host: String, port: Int, certificate: ServerCertificate) {
+        public init(host: String, port: Int, certificate: any ListenerCertificate, isOnlyPort: Bool = false) {
             self.host = host
             self.port = port
             self.certificate = certificate
+            self.isOnlyPort = isOnlyPort
         }
     }
 }

@@ -246,6 +246,9 @@ extension ActorError.Code {
     public static let nodeStandstill = Self(
         "node.standstill", 503, retry: .shortly,
         "Read the node's log, and restart the node if it does not recover.")
+    /// The Swift client could not establish TLS with any of its nodes. The request was not sent.
+    public static let tlsFailed = Self(
+        "node.tls_failed", 502, "Check the URL, the node's certificate and `ClientConfiguration.caFile`.")
     /// Another backup is in progress.
     public static let backupBusy = Self(
         "backup.busy", 409, retry: .later,
@@ -337,7 +340,7 @@ extension ActorError.Code {
         upgradeRequired, versionNotSupported, sessionExpired, tooManySubscriptions, tooManyWaiting,
         unauthenticated, forbidden, rateLimited, unknownAccessToken, authenticationDisabled,
         tokensUnsupported, tooManyTokens, tokenChangeRefused, nodeOverloaded, nodeStopping, nodeStarting,
-        nodeCatchingUp,
+        nodeCatchingUp, tlsFailed,
         notMember, notOwner, actorMoved, nodeUnavailable, nodeCutOff, nodeStandstill, backupBusy,
         clusterUnavailable, upgradePending, invalidClusterCommand, clusterCommandRefused,
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,

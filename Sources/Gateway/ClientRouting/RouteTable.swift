@@ -12,8 +12,11 @@ package struct RouteTable {
     private(set) var members: Set<NodeID> = []
     /// By partition.
     private var entries: [RoutingMap.Entry]
+    /// Whether plain-text addresses are ignored, so that no token is sent without encryption.
+    private let requiresTLS: Bool
 
-    init(_ map: RoutingMap) {
+    init(_ map: RoutingMap, requiresTLS: Bool = false) {
+        self.requiresTLS = requiresTLS
         cluster = map.cluster
         ring = map.ring
         entries = (0..<map.ring.partitionCount).map {
@@ -35,7 +38,7 @@ package struct RouteTable {
         version = map.version
         members = Set(map.nodes.map(\.node))
         addresses = [:]
-        for node in map.nodes { addresses[node.node] = NodeAddress(node.address) }
+        for node in map.nodes { addresses[node.node] = usable(node.address) }
     }
 
     /// Takes over what a node that is not the owner has answered.
@@ -46,8 +49,12 @@ package struct RouteTable {
         else { return false }
         entries[Int(entry.partition.rawValue)] = entry
         if let owner = entry.owner { members.insert(owner) }
-        if let owner = entry.owner, addresses[owner] == nil { addresses[owner] = NodeAddress(address) }
+        if let owner = entry.owner, addresses[owner] == nil { addresses[owner] = usable(address) }
         return true
+    }
+
+    private func usable(_ address: String) -> NodeAddress? {
+        NodeAddress(address).flatMap { $0.isSecure || !requiresTLS ? $0 : nil }
     }
 
     /// What is known of a partition.

@@ -47,6 +47,8 @@ extension RoutingCore {
         guard let link = links[id], link.phase == .greeting else { return }
         links[id]?.phase = .open
         places[link.address]?.attempts = 0
+        places[link.address]?.tlsProblem = nil
+        wasWelcomed = true
         let isSeed = seeds.contains(link.address)
         guard version >= ClientWire.versionOfMaps else {
             // It cannot say which cluster it belongs to; the user has named it.
@@ -84,7 +86,11 @@ extension RoutingCore {
             linkOfNode[map.teller] = id
         }
         let before = table?.version
-        if table == nil { table = RouteTable(map) } else { table?.take(map) }
+        if table == nil {
+            table = RouteTable(map, requiresTLS: seeds.contains(where: \.isSecure))
+        } else {
+            table?.take(map)
+        }
         let isNews = before != table?.version
         // A new connection's first question does not wait for news, so its answer is no reason to pause.
         links[id]?.askAt = isNews || hasSlowRequest && !link.isTrusted ? now : now + settings.mapPause

@@ -65,6 +65,8 @@ package struct RoutingCore {
         /// Nobody connects before.
         var retryAt: Duration = .zero
         var link: LinkID?
+        /// The reason why TLS has failed since the last successful connection.
+        var tlsProblem: String?
     }
 
     package let settings: Settings
@@ -83,6 +85,8 @@ package struct RoutingCore {
     var delayed: [UInt64: Duration] = [:]
     /// Whether a request had waited for `slowAfter` at the last tick.
     var hasSlowRequest = false
+    /// Whether any node has ever accepted this client.
+    var wasWelcomed = false
     private var nextLink: UInt64 = 1
     /// A60; switched off by a simulation only, to show what it is for.
     package var comparesEpochs = true
@@ -229,6 +233,26 @@ package struct RoutingCore {
             giveUp(id, .actor(.outcomeUnknown(after: settings.lossesMax)), now: now, &effects)
         }
         forget(link, now, &effects)
+    }
+
+    /// Reports a connection that failed because of the TLS settings or the node's certificate.
+    ///
+    /// If no seed has ever worked, the client is misconfigured, and waiting requests fail with the cause.
+    /// Later, such a failure is an outage like any other.
+    package mutating func rejected(
+        _ link: LinkID, because problem: String, now: Duration, _ effects: inout [Effect]
+    ) {
+        guard let address = links[link]?.address else { return }
+        let message = "cannot connect to \(address): \(problem)"
+        if places[address]?.tlsProblem != problem { effects.append(.note(message)) }
+        places[address]?.tlsProblem = problem
+        closed(link, now: now, &effects)
+        guard !wasWelcomed, seeds.allSatisfy({ places[$0]?.tlsProblem != nil }) else { return }
+        let error = ClientError.actor(ActorError(.tlsFailed, message))
+        for id in waiting.sorted() {
+            giveUp(id, error, now: now, &effects)
+            if let subscription = endSubscription(id) { effects.append(.fail(subscription, error)) }
+        }
     }
 
     /// Ends a connection from this side.

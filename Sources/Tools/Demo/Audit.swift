@@ -1,5 +1,5 @@
 import DeclaredTypes
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import OperatorCommands
 

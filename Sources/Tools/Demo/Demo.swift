@@ -1,6 +1,6 @@
 import Dispatch
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import OperatorCommands
 

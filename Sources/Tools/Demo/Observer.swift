@@ -1,6 +1,6 @@
 import DeclaredTypes
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import OperatorCommands
 

@@ -2,7 +2,7 @@ import ApusClient
 import ApusIdentifiers
 import ClientProtocol
 import DeclaredTypes
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 
 extension LoadRun {

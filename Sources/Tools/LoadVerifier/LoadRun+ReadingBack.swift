@@ -3,7 +3,7 @@ import ApusIdentifiers
 import ClientProtocol
 import DeclaredTypes
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import OperatorCommands
 import Synchronization

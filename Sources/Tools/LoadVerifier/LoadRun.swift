@@ -1,6 +1,6 @@
 import ApusClient
 import ApusIdentifiers
-import HTTPCalls
+import HTTPRequests
 import OperatorCommands
 import Synchronization
 
@@ -28,7 +28,7 @@ package final class LoadRun: Sendable {
 
     let settings: LoadSettings
     let connection: ApusConnection
-    /// The nodes over plain HTTP, for operations under an idempotency key.
+    /// The nodes over HTTP, for operations under an idempotency key.
     let callers: [HTTPCaller]
     /// Where effects are recorded; nil if nobody is to be asked.
     let outside: NodeLocation?
@@ -58,7 +58,9 @@ package final class LoadRun: Sendable {
             try ApusConnection(
                 nodes: nodes.map(\.description), configuration: Self.configuration(settings)),
             nodes.map {
-                HTTPCaller(host: $0.host, port: $0.port, token: NodeConnection.tokenOfEnvironment)
+                HTTPCaller(
+                    $0.address, token: NodeConnection.tokenOfEnvironment,
+                    caFile: NodeConnection.caFileOfEnvironment)
             }, outside)
     }
 
@@ -79,6 +81,7 @@ package final class LoadRun: Sendable {
         var configuration = ClientConfiguration()
         configuration.timeout = settings.patience
         configuration.accessToken = NodeConnection.tokenOfEnvironment
+        configuration.caFile = NodeConnection.caFileOfEnvironment
         // A node that comes back is to be found soon.
         configuration.backoffMax = .seconds(1)
         return configuration

@@ -1,3 +1,4 @@
+import ApusTLS
 import Foundation
 import NIOCore
 import NIOHTTP1
@@ -51,7 +52,7 @@ struct CertificateTests {
             do { statuses.append(try await transport.perform(call).status) } catch HTTPCallError.unreachable(
                 let reason)
             {
-                #expect(reason == TransportFailure.wrongHost)
+                #expect(reason == TLSProblem.wrongHost)
                 // A rejected connection closes a moment later, which must not disturb its pool.
                 try await Task.sleep(for: .milliseconds(20))
             }

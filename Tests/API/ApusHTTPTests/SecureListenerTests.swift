@@ -2,6 +2,7 @@ import CApusOpenSSL
 import ClientGateway
 import FakeActors
 import Foundation
+import GatewayTLS
 import Logging
 import NIOCore
 import NIOPosix

@@ -1,17 +1,15 @@
 import CApusOpenSSL
 import Foundation
+import GatewayTLS
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import TLSChannel
-import TLSStream
 import Testing
 
 @testable import ApusHTTP
 
 /// A certificate of its own authority, valid for 127.0.0.1 only unless other names are given.
 struct Identity {
-    let context: OpaquePointer
     let file: String
     let keyFile: String
 
@@ -32,9 +30,6 @@ struct Identity {
         X509_set_issuer_name(certificate, name)
         try #require(apus_add_extension(certificate, certificate, NID_subject_alt_name, names) == 1)
         try #require(X509_sign(certificate, key, nil) > 0)
-        context = try #require(SSL_CTX_new(TLS_server_method()))
-        try #require(SSL_CTX_use_certificate(context, certificate) == 1)
-        try #require(SSL_CTX_use_PrivateKey(context, key) == 1)
         file = NSTemporaryDirectory() + "authority-\(UUID().uuidString).pem"
         let bio = try #require(BIO_new_file(file, "w"))
         PEM_write_bio_X509(bio, certificate)
@@ -46,7 +41,6 @@ struct Identity {
     }
 
     func end() {
-        SSL_CTX_free(context)
         for path in [file, keyFile] { try? FileManager.default.removeItem(atPath: path) }
     }
 }
@@ -79,14 +73,12 @@ struct TLSTests {
     func calls() async throws {
         let identity = try Identity()
         defer { identity.end() }
-        // Sound: only read, and it outlives the server.
-        nonisolated(unsafe) let context = identity.context
+        let certificate = try ServerCertificate(chain: identity.file, key: identity.keyFile)
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
-                    let session = try #require(TLSSession(context, isDialler: false))
-                    try pipeline.addHandler(TLSHandler(session))
+                    try certificate.secure(channel, within: .seconds(60))
                     try pipeline.configureHTTPServerPipeline()
                     try pipeline.addHandler(Echo())
                 }

@@ -7,7 +7,7 @@ import ClientProtocol
 import CuttingProxy
 import DeclaredTypes
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import Logging
 import NIOHTTP1
 import NodeAssembly

@@ -1,7 +1,7 @@
 import Apus
 import ClientGateway
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import Logging
 import NIOHTTP1
 import NodeAssembly

@@ -1,4 +1,4 @@
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import Testing
 

@@ -33,7 +33,7 @@ struct ErrorPageTests {
             let rows = try ActorError.Code.all.filter { groups.contains($0.group) }.map { code in
                 let (constant, cause) = try #require(declarations[code.description])
                 // Clients create this error, so there is no response with a status.
-                let status = code == .outcomeUnknown ? "" : String(code.httpStatus)
+                let status = [.outcomeUnknown, .tlsFailed].contains(code) ? "" : String(code.httpStatus)
                 let remedy = try #require(code.remedy)
                 return "| `\(code)` | `.\(constant)` | \(status) | \(cause) | \(remedy) |"
             }

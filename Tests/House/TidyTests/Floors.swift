@@ -39,8 +39,8 @@ struct Floors {
         }
     }
 
-    /// The client has no server in it, and needs single HTTP requests.
-    private static let callsOfClients = (6, "HTTPCalls")
+    /// The client has no server in it, and needs connections to nodes.
+    private static let callsOfClients = (6, "NodeTransport")
 
     /// What a core must not touch: its inputs come as arguments, its outputs are values.
     private static let modulesKeptFromCores = [

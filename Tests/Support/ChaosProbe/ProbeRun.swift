@@ -1,6 +1,6 @@
 import ClientProtocol
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import OperatorCommands
 import Synchronization
@@ -41,7 +41,8 @@ package final class ProbeRun: Sendable {
         self.settings = settings
         callers = settings.nodes.map {
             HTTPCaller(
-                host: $0.host, port: $0.port, token: NodeConnection.tokenOfEnvironment,
+                $0.address, token: NodeConnection.tokenOfEnvironment,
+                caFile: NodeConnection.caFileOfEnvironment,
                 bodyBytesMax: 1 << 20)
         }
         choice = Mutex(NodeChoice(nodes: settings.nodes.count))

@@ -1,6 +1,6 @@
 import ArgumentParser
 import ClientProtocol
-import HTTPCalls
+import HTTPRequests
 import OperatorCommands
 import Testing
 
@@ -16,7 +16,7 @@ struct CommandLineTests {
         #expect(NodeLocation(argument: text) == NodeLocation(host: host, port: port))
     }
 
-    @Test(arguments: ["", "http://", "https://a:1", "a:0", "a:70000", ":80", "a:b", "http://a:1/path"])
+    @Test(arguments: ["", "http://", "ftp://a:1", "a:0", "a:70000", ":80", "a:b", "http://a:1/path"])
     func otherwiseTheNodeIsRefused(_ text: String) {
         #expect(NodeLocation(argument: text) == nil)
     }
@@ -85,7 +85,7 @@ struct CommandLineTests {
         ["runs", "show", "order", "1", "2", "3", "4", "5", "6", "7", "8", "9"], ["nonsense"],
         ["status", "--node", "ftp://x"],
         ["cluster", "join", "http://a:1"], ["cluster", "join", "--token-file", "t"],
-        ["cluster", "init", "--seed", "https://a"], ["cluster", "init", "--wait", "-1"],
+        ["cluster", "init", "--seed", "ftp://a"], ["cluster", "init", "--wait", "-1"],
         ["cluster", "token", "--uses", "0"], ["cluster", "token", "--hours", "721"],
         ["cluster", "token", "revoke", "x/y"], ["cluster", "promote"], ["cluster", "promote", "7"],
         ["cluster", "promote", "7", "2", "--down", "2"],

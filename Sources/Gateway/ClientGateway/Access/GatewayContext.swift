@@ -83,7 +83,9 @@ final class GatewayContext: Sendable {
 
     /// All metrics of the node.
     func figures() async -> [NodeFigure] {
-        let certificate = configuration.secure?.certificate.figures ?? []
+        let certificate =
+            configuration.secure.map { [NodeFigure.certificateExpiry("clients", $0.certificate.expiry)] }
+            ?? []
         return await service.figures() + requests.figures + backups.figures() + certificate
     }
 

@@ -1,5 +1,6 @@
 import ArgumentParser
 import ClientProtocol
+import ClientRouting
 import Foundation
 
 extension ClusterCommand {
@@ -46,14 +47,16 @@ extension ClusterCommand {
 
         func run() async throws {
             try await common.perform { node in
-                let own = try await Self.ask(common.node, within: wait)
+                let own = try await Self.ask(node, within: wait)
                 if own.member, once {
                     Console.complain("apus: the node is already a cluster member; nothing was changed")
                     return try await report(node)
                 }
                 var seeds: [(NodeLocation, ClusterDocument)] = []
                 for location in seed where location != common.node {
-                    seeds.append((location, try await Self.ask(location, within: wait)))
+                    // The membership check needs no token.
+                    let other = NodeConnection(location, caFile: node.caFile)
+                    seeds.append((location, try await Self.ask(other, within: wait)))
                 }
                 if let objection = ClusterText.objection(to: own, at: common.node, seeds: seeds) {
                     throw OperatorFailure.refused(ActorError(.clusterCommandRefused, objection))
@@ -76,9 +79,8 @@ extension ClusterCommand {
 
         /// What a node knows of a cluster.
         private static func ask(
-            _ location: NodeLocation, within seconds: Int
+            _ node: NodeConnection, within seconds: Int
         ) async throws(OperatorFailure) -> ClusterDocument {
-            let node = NodeConnection(location)
             var left = seconds
             while true {
                 do throws(OperatorFailure) {
@@ -116,7 +118,7 @@ extension ClusterCommand {
             let token = try token()
             try await common.perform { node in
                 let bytes = try await node.post(
-                    "/cluster/join", ClusterRequest.Join(seed: seed.authority, token: token))
+                    "/cluster/join", ClusterRequest.Join(seed: seed.address.description, token: token))
                 let cluster = try node.decode(ClusterDocument.self, from: bytes)
                 if common.json { return Console.print(json: bytes) }
                 Console.print(ClusterText.show(cluster, .automatic))
@@ -134,9 +136,4 @@ extension ClusterCommand {
             return text.trimmingCharacters(in: .whitespacesAndNewlines)
         }
     }
-}
-
-extension NodeLocation {
-    /// Host and port, as nodes name each other.
-    var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 }

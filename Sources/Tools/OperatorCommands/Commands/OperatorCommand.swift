@@ -1,6 +1,7 @@
 import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
+import ClientRouting
 import Foundation
 
 /// The program `apus`.
@@ -41,12 +42,20 @@ struct CommonOptions: ParsableArguments {
             """, valueName: "file"), completion: .file())
     var accessTokenFile: String?
 
+    @Option(
+        help: ArgumentHelp(
+            """
+            A PEM file with the certificate authorities to trust for an https URL, instead of the system's. \
+            Environment: APUS_CA_FILE.
+            """, valueName: "file"), completion: .file())
+    var caFile: String?
+
     @Flag(help: "Print JSON instead of text.")
     var json = false
 
     func validate() throws {
         if let text = Self.environment, NodeLocation(argument: text) == nil {
-            throw ValidationError("APUS_NODE is \"\(text)\"; expected http://HOST:PORT")
+            throw ValidationError("APUS_NODE is \"\(text)\"; expected \(NodeAddress.forms)")
         }
     }
 
@@ -64,7 +73,7 @@ struct CommonOptions: ParsableArguments {
         getenv("APUS_NODE").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    var connection: NodeConnection { get throws { NodeConnection(node, token: try token) } }
+    var connection: NodeConnection { get throws { NodeConnection(node, token: try token, caFile: caFile) } }
 
     /// Does a command's work, and turns what goes wrong into a sentence and an exit code.
     func perform(_ work: (NodeConnection) async throws -> Void) async throws {

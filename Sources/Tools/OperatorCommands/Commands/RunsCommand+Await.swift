@@ -3,7 +3,7 @@ import ArgumentParser
 import ClientProtocol
 import DeclaredTypes
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 
 extension RunsCommand {

@@ -55,7 +55,7 @@ extension RunsCommand {
         private func observe(
             _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
         ) async throws -> RunLook? {
-            let observation = RunObservation(node, address)
+            let observation = try RunObservation(node, address)
             defer { observation.end() }
             var actor = KnownActor()
             var look: RunLook?
@@ -130,11 +130,11 @@ private struct RunObservation {
     let news: AsyncThrowingStream<News, any Error>
     private let tasks: [Task<Void, Never>]
 
-    init(_ node: NodeConnection, _ address: ActorAddress) {
+    init(_ node: NodeConnection, _ address: ActorAddress) throws {
         var configuration = ClientConfiguration()
+        configuration.caFile = node.caFile
         configuration.accessToken = node.token
-        let connection = ApusConnection(
-            host: node.location.host, port: node.location.port, configuration: configuration)
+        let connection = try ApusConnection(nodes: [node.location.description], configuration: configuration)
         let (news, told) = AsyncThrowingStream<News, any Error>.makeStream()
         self.news = news
         let events = Task {

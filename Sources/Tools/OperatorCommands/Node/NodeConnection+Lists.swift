@@ -1,5 +1,6 @@
 import ApusIdentifiers
 import ClientProtocol
+import ClientRouting
 import Foundation
 import NIOHTTP1
 
@@ -9,8 +10,17 @@ extension NodeConnection {
         let cluster: ClusterDocument = try decode(from: await get("/cluster"))
         guard cluster.member else { return [self] }
         let members: NodesDocument = try decode(from: await get("/cluster/nodes"))
-        return members.nodes.filter { $0.state == "up" }.compactMap { member in
-            NodeLocation(argument: member.clientAddress).map { NodeConnection($0, like: self) }
+        return try members.nodes.filter { $0.state == "up" }.compactMap { member in
+            guard let other = NodeLocation(argument: member.clientAddress) else { return nil }
+            // The token must not leave TLS because of an address that the user did not specify.
+            guard other.address.isSecure || !location.address.isSecure else {
+                throw OperatorFailure.ended(
+                    """
+                    this command contacts every node, but one advertises the plain-text address \(other); \
+                    start it with --advertise-clients https://HOST:PORT, or pass an http URL to --node
+                    """)
+            }
+            return NodeConnection(other, like: self)
         }
     }
 

@@ -1,13 +1,16 @@
 import ApusIdentifiers
 import ClientProtocol
+import ClientRouting
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import Synchronization
 
 /// Why a command cannot say what was asked.
 package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
     case unreachable(NodeLocation, HTTPFailure)
+    /// The TLS settings or the node's certificate are unusable.
+    case tls(NodeLocation, String)
     /// The node said no.
     case refused(ActorError)
     /// The answer is none of a node's.
@@ -21,6 +24,13 @@ package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
             """
             cannot connect to \(node) (\(reason)); start a node, or specify another one with --node URL \
             or APUS_NODE
+            """
+        case .tls(let node, let problem):
+            "cannot connect to \(node): \(problem); check the URL, and --ca-file FILE or APUS_CA_FILE"
+        case .unreachable(let node, .brokenOff(let reason)) where !node.address.isSecure:
+            """
+            the node at \(node) did not respond: \(HTTPFailure.brokenOff(reason)); if this port uses TLS, \
+            specify https://\(node.address.authority)
             """
         case .unreachable(let node, let failure): "the node at \(node) did not respond: \(failure)"
         case .ended(let sentence): sentence
@@ -38,7 +48,7 @@ package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
         switch self {
         case .unreachable: true
         case .refused(let error): error.mayPass
-        case .foreign, .ended: false
+        case .foreign, .ended, .tls: false
         }
     }
 
@@ -46,7 +56,7 @@ package enum OperatorFailure: Error, Sendable, CustomStringConvertible {
     package var exitCode: Int32 {
         switch self {
         case .refused, .ended: 1
-        case .unreachable, .foreign: 69
+        case .unreachable, .foreign, .tls: 69
         }
     }
 }
@@ -62,17 +72,27 @@ package struct NodeConnection: Sendable {
     private let contact = Contact()
     /// What lets the caller in, where the node asks for a token.
     let token: String?
+    let caFile: String?
 
-    /// - Parameter token: what lets one in; nil: what the environment says.
-    package init(_ location: NodeLocation, token: String? = nil) {
+    /// - Parameters:
+    ///   - location: The node.
+    ///   - token: The access token. The default comes from the environment.
+    ///   - caFile: A PEM file of trusted certificate authorities. The default comes from the environment.
+    package init(_ location: NodeLocation, token: String? = nil, caFile: String? = nil) {
         self.location = location
         self.token = token ?? Self.tokenOfEnvironment
-        caller = HTTPCaller(host: location.host, port: location.port, token: self.token)
+        self.caFile = caFile ?? Self.caFileOfEnvironment
+        caller = HTTPCaller(location.address, token: self.token, caFile: self.caFile)
     }
 
     /// Another node, asked by the same person.
     package init(_ location: NodeLocation, like other: NodeConnection) {
-        self.init(location, token: other.token)
+        self.init(location, token: other.token, caFile: other.caFile)
+    }
+
+    /// The value of `APUS_CA_FILE`.
+    package static var caFileOfEnvironment: String? {
+        ProcessInfo.processInfo.environment["APUS_CA_FILE"].flatMap { $0.isEmpty ? nil : $0 }
     }
 
     /// `APUS_ACCESS_TOKEN`, or what is in the file `APUS_ACCESS_TOKEN_FILE`.
@@ -139,7 +159,8 @@ package struct NodeConnection: Sendable {
         do throws(HTTPFailure) {
             reply = try await caller.send(method, path, headers: headers, body: body, timeout: time)
         } catch {
-            if case .unreachable = error {} else { contact.wasMade.store(true, ordering: .relaxed) }
+            if case .tls(let problem) = error { throw .tls(location, problem) }
+            if error.mayHaveArrived { contact.wasMade.store(true, ordering: .relaxed) }
             throw .unreachable(location, error)
         }
         contact.wasMade.store(true, ordering: .relaxed)

@@ -2,7 +2,7 @@ import ActorHost
 import Apus
 import ApusIdentifiers
 import ClientProtocol
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import ReplyChannels
 import StreamCore

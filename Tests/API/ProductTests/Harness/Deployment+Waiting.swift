@@ -1,7 +1,7 @@
 import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import TimeAndChance
 

@@ -3,7 +3,7 @@ import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
 import Foundation
-import HTTPCalls
+import HTTPRequests
 import NIOHTTP1
 import OperatorCommands
 

@@ -7,30 +7,33 @@ import NIOSSL
 /// controls DNS could use a certificate for their own address. async-http-client does not tell its hooks
 /// which host a connection is for. A pool that is shared between hosts therefore rejects every certificate
 /// that lists an address, and a host that such a certificate also names gets a pool of its own.
-enum HostnameCheck: Hashable {
+package enum HostnameCheck: Hashable, Sendable {
     /// For plain HTTP and for URLs with an IP address, which NIOSSL verifies correctly.
     case unnecessary
     case anyHost
     case host(String)
 
     /// The error for a certificate that lists an address and is not known to name the host.
-    struct Failure: Error {
+    package struct Failure: Error {
         let names: [String]
 
-        func covers(_ host: String) -> Bool {
+        package init(names: [String]) { self.names = names }
+
+        package func covers(_ host: String) -> Bool {
             let host = host.hasSuffix(".") ? host.dropLast() : host[...]
             let parent = host.drop { $0 != "." }
             return names.contains { $0 == host || !parent.isEmpty && $0 == "*" + parent }
         }
     }
 
-    init(for server: ServiceAddress.Server) {
-        let isAddress = (try? SocketAddress(ipAddress: server.host, port: server.port)) != nil
-        self = server.isSecure && !isAddress ? .anyHost : .unnecessary
+    /// Creates the check for TLS connections to one host.
+    package init(exactly host: String) {
+        let isAddress = (try? SocketAddress(ipAddress: host, port: 0)) != nil
+        self = isAddress ? .unnecessary : .host(host.lowercased())
     }
 
     /// Checks a connection after its handshake and before its first request.
-    func verify(_ channel: any Channel) -> EventLoopFuture<Void> {
+    package func verify(_ channel: any Channel) -> EventLoopFuture<Void> {
         guard self != .unnecessary else { return channel.eventLoop.makeSucceededVoidFuture() }
         return channel.nioSSL_peerCertificate().flatMapThrowing { certificate in
             let entries = certificate.map { Array($0._subjectAlternativeNames()) } ?? []

@@ -1,0 +1,41 @@
+import NIOSSL
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+extension TLSConfiguration {
+    /// Returns the settings of every outgoing TLS connection.
+    /// - Parameters:
+    ///   - caFile: A PEM file with the only certificate authorities to trust.
+    ///   - environment: Without `caFile`, `SSL_CERT_FILE` and `SSL_CERT_DIR` override the system's roots.
+    package static func client(
+        caFile: String? = nil, environment: [String: String] = ProcessInfo.processInfo.environment
+    ) -> TLSConfiguration {
+        var tls = TLSConfiguration.makeClientConfiguration()
+        tls.minimumTLSVersion = .tlsv12
+        // BoringSSL's default list lacks Ed25519 and P-521, which private authorities use.
+        tls.verifySignatureAlgorithms = [
+            .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384,
+            .rsaPssRsaeSha384, .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512,
+            .ed25519,
+        ]
+        let file = caFile ?? environment["SSL_CERT_FILE"].flatMap { $0.isEmpty ? nil : $0 }
+        if let file { tls.trustRoots = .file(file) }
+        guard caFile == nil else { return tls }
+        for directory in (environment["SSL_CERT_DIR"] ?? "").split(separator: ":") {
+            // The system's bundle already contains the certificates of the system's directory.
+            let system = "/etc/ssl/certs"
+            if directory == system, [nil, system + "/ca-certificates.crt"].contains(file) { continue }
+            // NIOSSL accepts no directory as an additional root. OpenSSL reads only names like `5f3a9c01.0`.
+            let names = (try? FileManager.default.contentsOfDirectory(atPath: String(directory))) ?? []
+            let certificates = names.filter { $0.last?.isNumber == true }.flatMap {
+                (try? NIOSSLCertificate.fromPEMFile("\(directory)/\($0)")) ?? []
+            }
+            tls.additionalTrustRoots.append(.certificates(certificates))
+        }
+        return tls
+    }
+}

@@ -1,0 +1,40 @@
+import NIOSSL
+
+/// Describes the TLS errors that persist until someone changes a setting or a certificate.
+package enum TLSProblem {
+    package static let untrusted = """
+        the server's certificate failed verification: it has expired or its certificate authority is not \
+        trusted
+        """
+    package static let wrongHost =
+        "the server's certificate failed verification: it is not valid for this host"
+
+    /// Returns `nil` for other errors, such as a connection that closed during the handshake.
+    /// - Parameters:
+    ///   - error: An error of a client connection.
+    ///   - caFile: The file that the user specified, if any.
+    package static func describe(_ error: any Error, caFile: String?) -> String? {
+        switch error {
+        case is HostnameCheck.Failure: return wrongHost
+        case let error as NIOSSLExtraError where error == .failedToValidateHostname: return wrongHost
+        case NIOSSLError.handshakeFailed(.sslError(let stack)) where stack.contains(.eofDuringHandshake):
+            return nil
+        case NIOSSLError.handshakeFailed(let cause):
+            let text = "\(cause)"
+            if text.contains("CERTIFICATE_VERIFY_FAILED") { return untrusted }
+            return text.contains("WRONG_VERSION_NUMBER")
+                ? "the TLS handshake failed: the server does not use TLS on this port"
+                : "the TLS handshake failed: \(text)"
+        case NIOSSLError.noSuchFilesystemObject, NIOSSLError.failedToLoadCertificate:
+            return unreadable(caFile)
+        case BoringSSLError.unknownError where caFile != nil: return unreadable(caFile)
+        default: return nil
+        }
+    }
+
+    /// The description of a certificate authority file that is missing or contains no certificate.
+    package static func unreadable(_ caFile: String?) -> String {
+        caFile.map { "cannot read a PEM certificate from the certificate authority file \($0)" }
+            ?? "cannot read the certificate authority file; check SSL_CERT_FILE"
+    }
+}
