@@ -38,7 +38,11 @@ struct UsageLedger {
 
     // MARK: Scopes
 
-    static func scope(ofExchange number: Int) -> String { "exchange-\(number)" }
+    /// The number is padded so that a new scope sorts last. An insertion into the middle of an index page
+    /// moves the entries behind it, which makes the record larger as the page fills.
+    static func scope(ofExchange number: Int) -> String {
+        "exchange-\(String(repeating: "0", count: max(0, 7 - String(number).count)))\(number)"
+    }
 
     static func usageQuery(_ scope: String) -> SQL {
         """

@@ -6,6 +6,10 @@ import ApusModels
 extension Turn where Definition: ChatAgent {
     private static var promptBytesMax: Int { 256 << 10 }
     private static var unfinishedMax: Int { 100 }
+    /// Generated IDs ascend, so that each is appended to the index instead of moving other entries.
+    private static var nextID: SQL {
+        "SELECT printf('%08x', coalesce(max(number), 0) + 1) || lower(hex(randomblob(4))) FROM agent_exchanges"
+    }
 
     /// Adds a prompt to the chat, and returns its ID.
     /// - Throws: The `ActorError` `invalid_prompt`, `prompt_id_reused`, `chat_busy` or `chat_full`.
@@ -22,7 +26,7 @@ extension Turn where Definition: ChatAgent {
             return id
         }
         try makeRoom(prompt.whenBusy ?? .queue)
-        let id = try prompt.id ?? db.first(String.self, "SELECT lower(hex(randomblob(8)))") ?? ""
+        let id = try prompt.id ?? db.first(String.self, Self.nextID) ?? ""
         let number = try db.execute("INSERT INTO agent_exchanges (id, status) VALUES (\(id), 'queued')")
         let exchange = Int(number.lastRowID)
         if let budget = prompt.budget {
