@@ -5,6 +5,16 @@ public struct Order: DurableActor {
     public enum Status: String, Codable, Sendable { case pending, awaitingApproval, fulfilled, cancelled }
     public struct State: DurableState {
         public var status = Status.pending
+        public var customer: String?
+        public init() {}
+    }
+    public struct Input: Codable, Sendable {
+        public var customer: String?
+        public init(customer: String) { self.customer = customer }
+    }
+    public struct SearchAttributes: Declarations {
+        public let customer = SearchAttribute { $0.customer }
+        public let status = SearchAttribute { $0.status }
         public init() {}
     }
     public struct Approval: Codable, Sendable {
@@ -20,6 +30,8 @@ public struct Order: DurableActor {
         public init() {}
     }
     let services: Services
+
+    public func onCreate(_ turn: inout Turn<Self>, input: Input?) { turn.state.customer = input?.customer }
 
     public func run(_ workflow: inout Workflow<Self>) async throws {
         let id = workflow.key.description

@@ -205,6 +205,10 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
         /// The reason that the run is stalled or parked.
         public var reason: String?
         public var failure: Failure?
+        /// The name of the current operation, or of the step that made the run fail.
+        public var step: String?
+        /// The error that keeps the run from progressing, such as the last error of a step that it retries.
+        public var error: Failure?
         /// A one-sentence explanation of the status, or `nil` if the node is too old to provide it.
         public var explanation: String?
         /// The latest management commands, oldest first, or `nil` if there were none.

@@ -33,22 +33,35 @@ extension KindReference {
         _ command: Steering.Command, status: [String] = [], older: Duration? = nil, by person: String = "",
         progress: (ActorKey, Result<SteeringOutcome, ActorError>) -> Void = { _, _ in }
     ) async throws -> SteeringReport {
+        let filter = ActorFilter(statuses: Set(status), older: older)
+        return try await steer(command, where: filter, by: person, progress: progress)
+    }
+
+    /// Applies a management command to all actors of this kind that match a filter, once each.
+    ///
+    /// ```swift
+    /// try await client.order.steer(.recover, where: ActorFilter(step: "charge", error: "timeout"))
+    /// ```
+    /// - Parameters:
+    ///   - command: The command.
+    ///   - filter: The conditions. Without statuses, it selects those to which the command applies.
+    ///   - person: The author to record.
+    ///   - progress: Called with the outcome for each actor.
+    @discardableResult
+    public func steer(
+        _ command: Steering.Command, where filter: ActorFilter, by person: String = "",
+        progress: (ActorKey, Result<SteeringOutcome, ActorError>) -> Void = { _, _ in }
+    ) async throws -> SteeringReport {
         let steering = Steering(command, by: person)
-        let statuses = status.isEmpty ? steering.usualStatuses : try status.map(ActorFilter.status)
-        let kind = try kind.get()
+        let statuses =
+            filter.statuses.isEmpty ? steering.usualStatuses : try filter.statuses.map(ActorFilter.status)
+        var search = ActorSearch(try own(filter, fields: ["run"]))
+        search.filter.statuses = Set(statuses)
         var report = SteeringReport()
-        var next: String? = ""
-        while let after = next {
-            let path = ActorsPath(
-                kind: kind.name, statuses: statuses,
-                olderSeconds: older.map { UInt32(clamping: $0.components.seconds) }, fields: "run",
-                after: after)
-            let document = try await connection.get(path.description)
+        repeat {
+            let document = try await connection.get(search.path)
             let page = try JSONDecoder().decode(RunsDocument<ListedRun>.self, from: Data(document))
-            guard older == nil || page.olderSeconds != nil else {
-                throw ActorError.badRequest(
-                    "the node runs an older release that cannot filter runs by age; upgrade the node")
-            }
+            try page.confirm(search)
             for actor in page.actors {
                 let address = try actor.address
                 guard statuses.isEmpty || statuses.contains(actor.run?.status ?? "") else { continue }
@@ -62,8 +75,8 @@ extension KindReference {
                     progress(address.key, .failure(refusal))
                 }
             }
-            next = try page.following
-        }
+            search.after = try page.following
+        } while search.after != nil
         return report
     }
 }
@@ -72,7 +85,7 @@ private struct ListedRun: Decodable { var status: String }
 
 extension ApusConnection {
     /// Asks the nodes in turn until one has an answer that stands, within the time of a call.
-    fileprivate func get(_ path: String) async throws -> [UInt8] {
+    func get(_ path: String) async throws -> [UInt8] {
         let deadline = ContinuousClock.now + configuration.timeout
         var tries = 0
         var rejections: Set<NodeAddress> = []

@@ -1,3 +1,4 @@
+import ClientProtocol
 import DeclaredTypes
 import Foundation
 import OperatorCommands
@@ -22,7 +23,7 @@ struct ActorTextTests {
             """)
         let now = Instant(seconds: list.actors[0].createdAt.seconds + 2_700)
         #expect(
-            ActorText.list(list, kind: nil, now: now, .plain) == [
+            ActorText.list(list, now: now, .plain) == [
                 "ACTOR          RUN         FOR  WAITING FOR              STATE",
                 #"counter/c%201  waiting  5m 00s  a message in "requests"  {"count":6}"#,
                 "note/", "more: add --after note/",
@@ -31,8 +32,12 @@ struct ActorTextTests {
 
     @Test func anEmptyListIsASentence() throws {
         let list: ListDocument = try decode(#"{"actors":[],"more":false}"#)
-        #expect(ActorText.list(list, kind: "counter", now: Self.now, .plain) == ["no actors of kind counter"])
-        #expect(ActorText.list(list, kind: nil, now: Self.now, .plain) == ["no actors yet"])
+        var filter = ActorFilter()
+        filter.kinds = ["counter"]
+        #expect(ActorText.list(list, filter, now: Self.now, .plain) == ["no actors of kind counter"])
+        filter.statuses = ["failed"]
+        #expect(ActorText.list(list, filter, now: Self.now, .plain) == ["no actors match the filter"])
+        #expect(ActorText.list(list, now: Self.now, .plain) == ["no actors yet"])
     }
 
     @Test func anActorShowsItsWholeState() throws {

@@ -41,6 +41,21 @@ struct StuckRunsTests {
             ]) == ["order/0", "order/1"])
     }
 
+    @Test func runsThatAwaitEachOtherAreStuckAtOnce() throws {
+        let awaits = ["a": ["b"], "b": ["d", "a"], "c": ["a"], "d": ["e"], "e": [], "f": ["gone"]]
+        var stuck = StuckRuns(now: Self.now)
+        for (key, others) in awaits {
+            let json = """
+                {"status":"waiting","since":"2027-01-15T07:59:59.000Z","startedAt":"2027-01-15T07:59:59.000Z",
+                "awaits":\(others.map { "order/" + $0 })}
+                """
+            let run = try JSONDecoder().decode(RunDocument.self, from: Data(json.utf8))
+            stuck.add(try #require(ActorAddress(path: "order/" + key)), run)
+        }
+        #expect(stuck.found().map(\.actor.description).sorted() == ["order/a", "order/b", "order/c"])
+        #expect(stuck.lines(.plain).contains { $0.hasSuffix("order/c -> order/a -> order/b -> order/a") })
+    }
+
     @Test func whatWaitsForCodeOrPeople() throws {
         #expect(
             try found([

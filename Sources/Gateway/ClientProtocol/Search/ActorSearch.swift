@@ -65,7 +65,8 @@ package struct ActorSearch: Hashable, Sendable {
         return .badRequest("unknown parameter \"\(name.prefix(40))\"; \(hint)")
     }
 
-    private mutating func set(_ name: String, to value: String) throws(ActorError) {
+    /// Sets a parameter that is not part of the filter.
+    package mutating func set(_ name: String, to value: String) throws(ActorError) {
         switch name {
         case "fields": filter.fields.formUnion(try ActorFilter.fields(value))
         case "sort": sort = try ActorSort(parsing: value)

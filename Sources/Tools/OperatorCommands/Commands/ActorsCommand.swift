@@ -5,74 +5,69 @@ import ClientProtocol
 struct ActorsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "actors",
-        abstract: "List, inspect, park, delete and restore actors, and copy their databases.",
+        abstract: "Find, count, inspect, park, delete and restore actors, and copy their databases.",
         subcommands: [
-            List.self, Show.self, Park.self, Release.self, Keep.self, Unkeep.self, Delete.self, Restore.self,
+            List.self, Count.self, Show.self, Park.self, Release.self, Keep.self, Unkeep.self, Delete.self,
+            Restore.self,
             ExportDatabase.self,
             ImportDatabase.self,
         ])
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "List actors, sorted by kind and key.",
+            abstract: "List the actors that match a filter.",
             discussion: """
                 A page has fewer entries than --limit if the actors' states are large. Use --after to \
                 get the next page.
                 """)
 
         @OptionGroup var common: CommonOptions
-
-        @Option(help: "Include only actors of this kind.")
-        var kind: String?
+        @OptionGroup(title: "Filter") var selection: FilterOptions
 
         @Option(
-            help: ArgumentHelp("Include only actors whose run has this status. Repeat for several statuses."),
-            completion: .list(ActorFilter.statusNames))
-        var status: [String] = []
+            help: ArgumentHelp("Sort by key, created, since or attr.NAME.", valueName: "property"))
+        var sort = "key"
+
+        @Flag(help: "Reverse the order, for example to list the newest actors first.")
+        var descending = false
 
         @Option(help: "The maximum number of actors to list, from 1 to 1000.")
         var limit = 100
 
         @Option(
-            help: ArgumentHelp("Start after this actor, given as KIND/KEY.", valueName: "actor"))
+            help: ArgumentHelp(
+                "Continue after this position, which the previous page shows, or after KIND/KEY.",
+                valueName: "position"))
         var after: String?
 
-        func validate() throws {
-            guard 1...1_000 ~= limit else { throw ValidationError("--limit must be between 1 and 1000") }
-            if let kind, (try? ActorKind(kind)) == nil {
-                throw ValidationError("\"\(kind)\" is not a valid actor kind")
-            }
-            try ActorSelection.check(status)
-            if let after, ActorAddress(path: after) == nil {
-                throw ValidationError("--after must be KIND/KEY, not \"\(after)\"")
-            }
-        }
+        func validate() throws { _ = try search }
 
-        /// What to ask the node for.
-        var path: String {
-            ActorsPath(
-                kind: kind, statuses: status,
-                after: after.flatMap { ActorAddress(path: $0) }?.description ?? "", limit: limit
-            )
-            .description
+        private var search: ActorSearch {
+            get throws {
+                var search = ActorSearch(try selection.filter)
+                do throws(ActorError) {
+                    try search.set("sort", to: sort)
+                    try search.set("limit", to: "\(limit)")
+                    if let after { try search.set("after", to: after) }
+                } catch { throw ValidationError(error.message) }
+                if descending { search.sort.isDescending = true }
+                return search
+            }
         }
 
         func run() async throws {
+            let search = try search
             try await common.perform { node in
-                let bytes = try await node.get(path)
+                let bytes = try await node.get(search.path)
                 let list = try node.decode(ListDocument.self, from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                if list.actors.isEmpty, let kind, let kind = try? ActorKind(kind) {
-                    // A node that does not know the kind says so when it is asked for an actor.
-                    do throws(OperatorFailure) {
-                        _ = try await node.actor(ActorAddress(kind: kind, key: ActorKey(unchecked: [""])))
-                    } catch {
-                        if case .refused(let error) = error, error.is(.kindNotFound) {
-                            throw OperatorFailure.refused(error)
-                        }
-                    }
+                let page = try node.decode(RunsDocument<RunDocument>.self, from: bytes)
+                do throws(ActorError) { try page.confirm(search) } catch {
+                    throw OperatorFailure.refused(error)
                 }
-                Console.print(ActorText.list(list, kind: kind, now: .now, .automatic))
+                if common.json { return Console.print(json: bytes) }
+                if list.actors.isEmpty { try await node.checkKinds(of: search.filter) }
+                Console.print(ActorText.list(list, search.filter, now: .now, .automatic))
+                ActorText.warn(unindexed: page.unindexed)
             }
         }
     }

@@ -74,18 +74,9 @@ extension RunsCommand {
 
 /// Names runs that have not ended.
 struct OpenRuns: ParsableArguments {
-    @Option(help: "Include only actors of this kind.")
-    var kind: String?
-
-    @Option(
-        help: ArgumentHelp(
-            "Include only runs with this status, such as sleeping. Repeat for several statuses."),
-        completion: .list(ActorFilter.statusNames))
-    var status: [String] = []
+    @OptionGroup(title: "Filter") var selection: FilterOptions
 
     static let open = ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
-
-    func validate() throws { try ActorSelection.check(status) }
 
     /// - Returns: how many there are.
     func save(to path: String, _ node: NodeConnection) async throws -> Int {
@@ -96,7 +87,7 @@ struct OpenRuns: ParsableArguments {
         } catch { throw OperatorFailure.ended("cannot write \(path): \(error.localizedDescription)") }
         defer { try? file.close() }
         var count = 0
-        try await node.forEachActor(kind: kind, statuses: status.isEmpty ? Self.open : status) { address, _ in
+        try await node.forEachActor(selection.filter, usual: Self.open) { address, _ in
             let run = try await node.get("\(address.requestPath)/history?form=stored")
             try file.write(contentsOf: run + [UInt8(ascii: "\n")])
             count += 1

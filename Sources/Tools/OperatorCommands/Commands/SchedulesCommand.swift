@@ -22,10 +22,10 @@ struct SchedulesCommand: AsyncParsableCommand {
                     ("ACTOR", .left), ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left),
                     ("NEXT", .left),
                 ])
-                var after: String? = ""
-                while let last = after {
-                    let path = ActorsPath(kind: kind, fields: "schedules", after: last, limit: 500)
-                    let bytes = try await node.get(path.description)
+                var search = ActorSearch(ActorFilter(fields: ["schedules"]), limit: 500)
+                if let kind { search.filter.kinds = [kind] }
+                repeat {
+                    let bytes = try await node.get(search.path)
                     let page: SchedulesPage = try node.decode(from: bytes)
                     if common.json { Console.print(json: bytes) }
                     for actor in page.actors {
@@ -33,8 +33,8 @@ struct SchedulesCommand: AsyncParsableCommand {
                             table.add([ActorText.name(kind: actor.kind, actor.key)] + schedule.cells)
                         }
                     }
-                    after = page.more ? page.next : nil
-                }
+                    search.after = page.more ? page.next.flatMap(SearchPosition.init) : nil
+                } while search.after != nil
                 guard !common.json else { return }
                 Console.print(table.isEmpty ? ["no schedules"] : table.lines(.automatic))
             }

@@ -43,6 +43,7 @@ package struct ActorDocument: Hashable, Sendable, Decodable {
     package var awake: Bool
     package var state: JSONValue?
     package var input: JSONValue?
+    package var attributes: JSONValue?
     package var run: RunDocument?
     package var queues: [String: Int]
 }
@@ -57,6 +58,12 @@ package struct RunDocument: Hashable, Sendable, Decodable {
     /// Why it stands still, if it does.
     package var reason: String?
     package var failure: FailureDocument?
+    /// The name of the current or failed operation.
+    package var step: String?
+    /// The error that keeps the run from progressing.
+    package var error: FailureDocument?
+    /// The addresses of the actors whose runs it waits for.
+    package var awaits: [String]?
     /// What it has returned.
     package var output: JSONValue?
     /// What people have done to it, the last one last.

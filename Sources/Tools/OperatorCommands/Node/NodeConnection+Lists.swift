@@ -25,30 +25,44 @@ extension NodeConnection {
     }
 
     /// Does something with each actor that fits, one after the other; not with those that are gone by then.
+    /// - Parameter usual: the statuses to select if the filter names none.
     func forEachActor(
-        kind: String?, statuses: [String], older: Age? = nil,
-        _ body: (ActorAddress, RunDocument?) async throws -> Void
+        _ filter: ActorFilter, usual: [String], _ body: (ActorAddress, RunDocument?) async throws -> Void
     ) async throws {
-        var next: String? = ""
-        var isNone = true
-        while let after = next {
-            let path = ActorsPath(kind: kind, statuses: statuses, fields: "run", after: after)
-            let page: RunsDocument<RunDocument> = try decode(from: await insist(.GET, path.description))
+        var search = ActorSearch(filter, limit: 500)
+        if filter.statuses.isEmpty { search.filter.statuses = Set(usual) }
+        search.filter.fields = ["run"]
+        var (isNone, unindexed) = (true, 0)
+        repeat {
+            let page: RunsDocument<RunDocument> = try decode(from: await insist(.GET, search.path))
+            do { try page.confirm(search, checksAge: false) } catch { throw OperatorFailure.refused(error) }
+            unindexed = max(unindexed, page.unindexed ?? 0)
+            // An earlier release ignores the age.
+            let age = page.olderSeconds == nil ? filter.olderSeconds.map(Age.init) : nil
             for actor in page.actors {
                 isNone = false
-                if let older, !older.isReached(since: actor.run?.since, now: .now) { continue }
+                if let age, !age.isReached(since: actor.run?.since, now: .now) { continue }
                 do {
                     try await body(actor.address, actor.run)
                 } catch OperatorFailure.refused(let error)
                     where ["not_found", "kind_not_found"].contains(error.code)
                 { continue }
             }
-            next = try page.following
-        }
-        guard isNone, let kind else { return }
-        let status: StatusDocument = try decode(from: await get("/status"))
-        if !status.kinds.contains(kind) {
-            throw OperatorFailure.refused(.kindNotFound(kind, known: status.kinds))
+            search.after = try page.following
+        } while search.after != nil
+        ActorText.warn(unindexed: unindexed)
+        if isNone { try await checkKinds(of: filter) }
+    }
+
+    /// Throws if the filter names a kind that the node does not have.
+    func checkKinds(of filter: ActorFilter) async throws {
+        for kind in filter.kinds.sorted().compactMap({ try? ActorKind($0) }) {
+            // Unlike the status of the node, this request needs no access to other kinds.
+            do throws(OperatorFailure) {
+                _ = try await actor(ActorAddress(kind: kind, key: ActorKey(unchecked: [""])))
+            } catch {
+                if case .refused(let cause) = error, cause.is(.kindNotFound) { throw error }
+            }
         }
     }
 }

@@ -1,4 +1,6 @@
 import ApusIdentifiers
+import ClientProtocol
+import DeclaredTypes
 
 /// Actors as text.
 package enum ActorText {
@@ -15,6 +17,9 @@ package enum ActorText {
         facts.append(("in memory", actor.awake ? "yes" : "no (hibernating)"))
         let queues = actor.queues.sorted { $0.key < $1.key }.map { "\($0.key) (\($0.value))" }
         if !queues.isEmpty { facts.append(("queues", queues.joined(separator: ", "))) }
+        if let attributes = actor.attributes {
+            facts.append(("attributes", Phrases.oneLine("\(attributes)")))
+        }
         return facts
     }
 
@@ -35,16 +40,37 @@ package enum ActorText {
         "  " + style(.faint, label.padded(to: 12)) + text
     }
 
-    package static func list(_ list: ListDocument, kind: String?, now: Instant, _ style: Style) -> [String] {
+    /// Warns that a result may lack actors whose search attributes are not backfilled yet.
+    static func warn(unindexed: Int?) {
+        guard let unindexed, unindexed > 0 else { return }
+        Console.complain(
+            "the search attributes of \(unindexed) actors are not indexed yet; matches may be missing"
+        )
+    }
+
+    private static func noActors(_ filter: ActorFilter) -> String {
+        var kinds = ActorFilter()
+        kinds.kinds = filter.kinds
+        guard filter == kinds else { return "no actors match the filter" }
+        return filter.kinds.isEmpty
+            ? "no actors yet" : "no actors of kind \(filter.kinds.sorted().joined(separator: " or "))"
+    }
+
+    package static func list(
+        _ list: ListDocument, _ filter: ActorFilter = ActorFilter(), now: Instant, _ style: Style
+    ) -> [String] {
         guard !list.actors.isEmpty else {
-            return [kind.map { "no actors of kind \($0)" } ?? "no actors yet"]
+            // Without an index, a node examines only some actors for each page.
+            guard list.more, let next = list.next else { return [noActors(filter)] }
+            return ["no matches on this page", style(.faint, "more: add --after \(next)")]
         }
         var table = TextTable([
             ("ACTOR", .left), ("RUN", .left), ("FOR", .right), ("WAITING FOR", .left), ("STATE", .left),
         ])
         for actor in list.actors {
             let run = actor.run
-            let detail = run.map { $0.failure.map(RunText.phrase) ?? $0.reason ?? $0.waitingFor ?? "" } ?? ""
+            let failure = run?.reason == nil ? run?.error ?? run?.failure : run?.failure
+            let detail = failure.map(RunText.phrase) ?? run?.reason ?? run?.waitingFor ?? ""
             table.add([
                 .init(name(actor)),
                 .init(run?.status ?? "", run.flatMap { Style.colour(ofStatus: $0.status) }),

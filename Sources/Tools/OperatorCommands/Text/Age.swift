@@ -5,6 +5,8 @@ import ClientProtocol
 package struct Age: Hashable, Sendable, ExpressibleByArgument {
     package var seconds: Double
 
+    init(seconds: UInt64) { self.seconds = Double(seconds) }
+
     package init?(argument: String) {
         guard let count = ActorFilter.seconds(ofAge: argument) else { return nil }
         seconds = Double(count)

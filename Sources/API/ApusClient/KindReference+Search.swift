@@ -1,0 +1,150 @@
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import Foundation
+
+/// One page of the actors that match a filter.
+public struct SearchPage<State: Decodable & Sendable>: Sendable {
+    /// An actor as it was when the page was read.
+    public struct Actor: Sendable {
+        public var key: ActorKey
+        /// The actor's state, or `nil` if the stored state does not decode as `State`.
+        public var state: State?
+        public var run: ActorSnapshot<State>.Run?
+    }
+
+    public var actors: [Actor]
+    /// The value to pass as `after` to get the next page, or `nil` on the last page.
+    public var next: String?
+    /// The number of actors that the search cannot match yet, because their attributes are being backfilled.
+    public var unindexed: Int
+}
+
+/// The number of actors that match a filter, and its largest groups.
+public struct ActorCounts: Sendable {
+    /// The actors that have the same value for each grouping.
+    public struct Group: Sendable {
+        /// The values as text that a filter accepts. A grouping is absent if the actors have no value for it.
+        public var values: [ActorGrouping: String]
+        public var count: Int
+    }
+
+    public var count: Int
+    /// The largest group comes first.
+    public var groups: [Group]
+    /// Whether smaller groups were omitted.
+    public var hasMoreGroups: Bool
+    /// The number of actors that the search cannot match yet, because their attributes are being backfilled.
+    public var unindexed: Int
+}
+
+extension KindReference {
+    /// Returns a page of the actors of this kind that match a filter, without waking them.
+    ///
+    /// ```swift
+    /// let filter = ActorFilter(attributes: [AttributeCondition("customer", "c-42")])
+    /// let page = try await client.order.list(filter, sort: ActorSort(.created, descending: true))
+    /// ```
+    /// - Parameters:
+    ///   - filter: The conditions. Its `kinds` and `fields` are ignored.
+    ///   - sort: The order.
+    ///   - limit: The maximum number of actors, from 1 to 1,000. A page of large states may have fewer.
+    ///   - after: The `next` of the previous page.
+    public func list(
+        _ filter: ActorFilter = ActorFilter(), sort: ActorSort = ActorSort(), limit: Int = 100,
+        after: String? = nil
+    ) async throws -> SearchPage<Definition.State> {
+        var search = ActorSearch(try own(filter, fields: ["state", "run"]), sort: sort, limit: limit)
+        if let after { try search.set("after", to: after) }
+        let document = try await connection.get(search.path)
+        let page = try JSONDecoder().decode(RunsDocument<Run>.self, from: Data(document))
+        try page.confirm(search)
+        let actors = zip(page.actors, try ActorPage(Payload(document)).actors).map { listed, actor in
+            let state = try? PayloadCoding.decode(
+                ListedState<Definition.State>.self, from: actor.description.bytes)
+            return SearchPage.Actor(key: actor.address.key, state: state?.state, run: listed.run)
+        }
+        return SearchPage(
+            actors: actors, next: try page.following?.description, unindexed: page.unindexed ?? 0)
+    }
+
+    /// Returns the number of actors of this kind that match a filter.
+    public func count(_ filter: ActorFilter = ActorFilter()) async throws -> Int {
+        try await count(filter, by: []).count
+    }
+
+    /// Counts the actors of this kind that match a filter, in groups.
+    ///
+    /// ```swift
+    /// try await client.order.count(ActorFilter(statuses: ["failed"]), by: [.step, .errorType])
+    /// ```
+    /// - Parameters:
+    ///   - filter: The conditions. Its `kinds` and `fields` are ignored.
+    ///   - groupings: The properties whose values define the groups.
+    ///   - limit: The maximum number of groups, from 1 to 1,000.
+    public func count(
+        _ filter: ActorFilter = ActorFilter(), by groupings: [ActorGrouping], limit: Int = 100
+    ) async throws -> ActorCounts {
+        let search = ActorSearch(try own(filter, fields: []), limit: limit, groupings: groupings)
+        let document = try JSONDecoder().decode(Counts.self, from: Data(await connection.get(search.path)))
+        let groups = document.groups.map { group in
+            let values = groupings.compactMap { key in (group.values["\(key)"] ?? nil).map { (key, $0.text) }
+            }
+            return ActorCounts.Group(values: Dictionary(values) { first, _ in first }, count: group.count)
+        }
+        return ActorCounts(
+            count: document.count, groups: groups, hasMoreGroups: document.more,
+            unindexed: document.unindexed ?? 0)
+    }
+
+    private typealias Run = ActorSnapshot<Definition.State>.Run
+
+    func own(_ filter: ActorFilter, fields: Set<String>) throws(ActorError) -> ActorFilter {
+        var filter = filter
+        (filter.kinds, filter.fields) = ([try kind.get().name], fields)
+        return filter
+    }
+}
+
+private struct ListedState<State: Decodable>: Decodable { var state: State }
+
+private struct Counts: Decodable {
+    struct Group: Decodable {
+        var values: [String: Scalar?]
+        var count: Int
+    }
+
+    struct Scalar: Decodable {
+        var text: String
+
+        init(from decoder: any Decoder) throws {
+            let value = try decoder.singleValueContainer()
+            text =
+                try (try? value.decode(String.self)) ?? (try? "\(value.decode(Bool.self))")
+                ?? (try? "\(value.decode(Int64.self))") ?? "\(value.decode(Double.self))"
+        }
+    }
+
+    var count: Int
+    var groups: [Group]
+    var more: Bool
+    var unindexed: Int?
+}
+
+extension AttributeCondition {
+    /// Creates a condition that an attribute equals a value.
+    public init(_ name: String, _ value: some SearchValue) { self.init(name, .equal, value) }
+
+    /// Creates a condition that an attribute equals the raw value of an enumeration.
+    @_disfavoredOverload
+    public init<Value: RawRepresentable>(_ name: String, _ value: Value) where Value.RawValue: SearchValue {
+        self.init(name, .equal, value.rawValue)
+    }
+
+    /// Creates a condition that compares an attribute with a value.
+    public init<Value: SearchValue>(_ name: String, _ comparison: Comparison, _ value: Value) {
+        // The node rejects a value that cannot be indexed, such as NaN.
+        self.init(name: name, comparison, text: Value.searchEncoding.content(value)?.text ?? "\(value)")
+    }
+}
