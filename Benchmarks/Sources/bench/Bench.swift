@@ -41,6 +41,7 @@ struct Bench {
         if arguments.first == "narrate" {
             return try await Sections.runStreamChild(Array(arguments.dropFirst()))
         }
+        if arguments.first == "hall" { return try await Sections.runHallChild() }
         if arguments.first == "peer" { return try await Sections.runAsPeer(Array(arguments.dropFirst())) }
         let wanted = Set(arguments)
         var figures: [Figure] = []

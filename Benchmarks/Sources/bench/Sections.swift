@@ -8,7 +8,8 @@ enum Sections {
         ("sequential", sequential), ("parallel", parallel), ("hot", hotActor), ("wake", wake),
         ("replay", replay), ("database", database), ("messages", messages), ("hibernated", hibernated),
         ("state", largeStates), ("keys", manyKeys), ("http", http), ("timers", timers),
-        ("streams", streams), ("limits", limits), ("backlog", backlog), ("failover", failover),
+        ("streams", streams), ("connections", connections),
+        ("limits", limits), ("backlog", backlog), ("failover", failover),
         ("large-database", largeDatabase),
         ("mesh", MeshSections.all), ("cluster", cluster), ("catchup", catchUp), ("agents", agents),
     ]

@@ -35,6 +35,7 @@ extension ActorHost {
     private func counts() async -> [NodeFigure] {
         var total = HostCounters()
         var (live, timers, stalled, unreadable) = ([String: Int](), 0, 0, 0)
+        var connections = 0
         for shard in shards {
             let own = await shard.executor.run {
                 var kinds: [String: Int] = [:]
@@ -42,13 +43,15 @@ extension ActorHost {
                 let actors = shard.partitions.values.map(\.actors)
                 let stalled = actors.reduce(0) { $0 + $1.stalled.count }
                 let unreadable = actors.reduce(0) { $0 + $1.unreadable.count }
-                return (shard.counters, kinds, shard.partitions.timerCount, stalled, unreadable)
+                let connections = shard.partitions.values.reduce(0) { $0 + $1.connections.connectionCount }
+                return (shard.counters, kinds, shard.partitions.timerCount, stalled, unreadable, connections)
             }
             total.add(own.0)
             live.merge(own.1, uniquingKeysWith: +)
             timers += own.2
             stalled += own.3
             unreadable += own.4
+            connections += own.5
         }
         var figures = kinds.map { kind in
             NodeFigure(
@@ -56,6 +59,7 @@ extension ActorHost {
                 labels: ["kind": kind])
         }
         let gauges: [(String, String, Int)] = [
+            ("apus_actor_connections", "Open connections to the actors that this node owns.", connections),
             ("apus_timers_pending", "Actors that have a pending timer.", timers),
             (
                 "apus_runs_stalled", "Runs that have stalled or been quarantined since the node started.",

@@ -21,6 +21,8 @@ public enum ConnectionAudience: Hashable, Sendable {
 package struct ConnectionDraft: Sendable {
     private let book: ConnectionBook
     private var edited: [ConnectionID: ConnectionRecord] = [:]
+    /// Adds to the book's indexes the connections that the turn has given a user or a tag.
+    private var regrouped: [ConnectionAudience: Set<ConnectionID>] = [:]
     /// The connection that `onConnect` is deciding about. It receives events, but is not listed yet.
     private var joining: ConnectionRecord?
     private var output: [ConnectionChange] = []

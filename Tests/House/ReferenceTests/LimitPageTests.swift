@@ -3,6 +3,7 @@ import ActorDatabase
 import ApusClient
 import ApusIdentifiers
 import ClientProtocol
+import ConnectionCore
 import MailboxCore
 import PlacementCore
 import ScheduleCore
@@ -19,7 +20,8 @@ import Testing
 struct LimitPageTests {
     @Test func everyValueIsCurrent() throws {
         let sections = [
-            ("Actors", actors), ("Queues and events", queues), ("Workflows", workflows),
+            ("Actors", actors), ("Queues and events", queues), ("Connections to actors", connections),
+            ("Workflows", workflows),
             ("Schedules", schedules), ("SQL", sql), ("Requests and connections", requests),
             ("Swift client", client), ("Access tokens", tokens), ("Nodes and clusters", nodes),
         ]
@@ -77,6 +79,28 @@ struct LimitPageTests {
             Limit(
                 "Retained size of a durable stream", bytes: DurableStream<Int>("a").settings.bytesMax,
                 "DurableStream(bytesMax:)"),
+        ]
+    }
+
+    private var connections: [Limit] {
+        let options = ConnectionOptions()
+        return [
+            Limit("Connections per actor", options.connectionsMax, "ConnectionOptions.connectionsMax"),
+            Limit("Grace period", options.gracePeriod, "ConnectionOptions.gracePeriod"),
+            Limit("Parameters of `onConnect`", bytes: ConnectionLimits.parametersBytesMax),
+            Limit("State of a connection", bytes: ConnectionLimits.stateBytesMax),
+            Limit("Presence of a connection", bytes: ConnectionLimits.presenceBytesMax),
+            Limit("User of a connection", bytes: ConnectionLimits.userBytesMax),
+            Limit("Tags per connection", ConnectionLimits.tagsMax),
+            Limit("One tag", bytes: ConnectionLimits.tagBytesMax),
+            Limit("Reason for closing a connection", bytes: ConnectionLimits.reasonBytesMax),
+            Limit("One event of a kind that accepts connections", bytes: ConnectionLimits.eventBytesMax),
+            Limit("Events stored for replay", options.replayEventsMax, "ConnectionOptions.replayEventsMax"),
+            Limit("Total size of those events", bytes: ConnectionLimits.replayBytesMax),
+            Limit("One signal", bytes: ConnectionLimits.signalBytesMax),
+            Limit(
+                "Signals per second and connection", options.signalsPerSecond,
+                "ConnectionOptions.signalsPerSecond"),
         ]
     }
 

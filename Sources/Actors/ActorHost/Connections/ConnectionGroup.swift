@@ -137,38 +137,41 @@ final class ConnectionGroup: @unchecked Sendable {
                 let old = book.open[record.id]
                 feed.note(record, replacing: old)
                 if record.ending != nil { ended.append(record) } else if old == nil { startGrace(record.id) }
-            case .append(let event):
-                sinceCheckpoint = (sinceCheckpoint.events + 1, sinceCheckpoint.bytes + event.byteCount)
-            case .trim:
-                // Readers get the new events first, even if one turn sent more than the log keeps.
-                trim = change
-                continue
-            case .remove, .signal: break
+                book.apply(change)
+            case .append(let event): deliver(event)
+            case .signal(let value, let recipients): send(signal: value, to: recipients)
+            case .remove: book.apply(change)
+            case .trim: trim = change
             }
-            book.apply(change)
         }
         for record in ended { end(record) }
-        deliverEvents(of: changes)
+        sendCheckpointsIfDue()
         if let trim { book.apply(trim) }
-        for case .signal(let value, let recipients) in changes { send(signal: value, to: recipients) }
         scheduleTimer()
     }
 
-    private func deliverEvents(of changes: [ConnectionChange]) {
-        // A client that receives none of many events must not resume from a position that was deleted.
-        var reachesAll =
-            4 * sinceCheckpoint.events >= rules.options.replayEventsMax
-            || 4 * sinceCheckpoint.bytes >= ConnectionLimits.replayBytesMax
-        if reachesAll {
-            sinceCheckpoint = (0, 0)
-            for reader in readers.values { reader.cursor.requestCheckpoint() }
+    /// Visits only the recipients, so a turn that sends each connection its own event takes linear time.
+    private func deliver(_ event: ConnectionEvent) {
+        book.apply(.append(event))
+        switch event.content {
+        case .value(_, let recipients): forEachReader(in: recipients, advance)
+        case .closed(_, _, let ordinal, _): forEachReader(in: .only([ordinal]), advance)
         }
-        for case .append(let event) in changes where !reachesAll {
-            guard case .value(_, let recipients) = event.content else { continue }
-            if case .all = recipients { reachesAll = true } else { forEachReader(in: recipients, advance) }
+        delivered = event.number
+        sinceCheckpoint = (sinceCheckpoint.events + 1, sinceCheckpoint.bytes + event.byteCount)
+    }
+
+    /// A client that receives none of many events must not resume from a position that was deleted.
+    private func sendCheckpointsIfDue() {
+        guard
+            sinceCheckpoint.events > rules.options.replayEventsMax / 4
+                || sinceCheckpoint.bytes > ConnectionLimits.replayBytesMax / 4
+        else { return }
+        sinceCheckpoint = (0, 0)
+        for reader in readers.values {
+            reader.cursor.requestCheckpoint()
+            advance(reader)
         }
-        if reachesAll { forEachReader(in: .all(except: nil), advance) }
-        delivered = book.lastEvent
     }
 
     /// Ends the reply of a closed connection after its remaining events, which the replay log bounds.

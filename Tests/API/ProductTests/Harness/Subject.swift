@@ -47,7 +47,10 @@ struct Subject: DurableActor {
         let questions = CompletableQueue<Int, String>()
     }
 
-    struct Events: Declarations { let page = Event<String>(retained: 1_000) }
+    struct Events: Declarations {
+        let page = Event<String>(retained: 1_000)
+        let note = Event<Int>()
+    }
 
     let services: ServiceClient
     /// Release 2 adds an operation in the middle of the workers' loop.

@@ -1,0 +1,192 @@
+import ActorHost
+import Apus
+import ApusIdentifiers
+import ClientProtocol
+import OperatorCommands
+import ReplyChannels
+
+/// Clients that connect, receive events and presence, and leave. Each loses its socket after every line, and
+/// resumes from its position at the current owner.
+struct Connections: Feature {
+    /// The guests 0 and 2 are two tabs of one user.
+    enum Operation: Codable {
+        case join(guest: Int, number: Int)
+        case leave(guest: Int)
+        case kick(guest: Int)
+        case announce(Int)
+        case whisper(Int, user: String)
+        case announceAndThrow
+    }
+
+    private struct Guest {
+        var number: Int
+        var position: String?
+        /// The notes that were acknowledged since the last check.
+        var expected: [Int] = []
+    }
+
+    private var guests: [Int: Guest] = [:]
+    /// The number of each accepted connection, and its negative for each ended one.
+    private var hooks: [Int] = []
+    private var lastNumber = 0
+
+    static var targets: [String] { ActorKeys.workers }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+    static func user(of guest: Int) -> String { "user-\(guest % 2)" }
+
+    static func opening(_ dice: inout Dice) -> [Operation] { [.join(guest: 0, number: dice.id())] }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let (id, guest) = (dice.id(), dice.number(0...2))
+        return dice.pick([
+            .join(guest: guest, number: id), .join(guest: guest, number: id), .leave(guest: guest),
+            .kick(guest: guest), .announce(id), .announce(id), .whisper(id, user: user(of: guest)),
+            .whisper(id, user: user(of: guest)), .announceAndThrow,
+        ])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        guard actor.acceptsActions else { return }
+        switch operation {
+        case .join(let guest, let number):
+            guard number > lastNumber else { return }
+            end(guest)
+            (guests[guest], lastNumber) = (Guest(number: number), number)
+            hooks.append(number)
+            guests[guest]?.position = try await read(guest, actor).position
+        case .leave(let guest):
+            guard let number = guests[guest]?.number else { return }
+            try await Self.send(.disconnect, #"{"number":\#(number)}"#, as: guest, to: actor) { _ in true }
+            end(guest)
+        case .kick(let guest): if try await actor.call(Self.self, operation) { end(guest) }
+        case .announce(let id):
+            guard try await actor.call(Self.self, operation, action: "performAsync") else { return }
+            for guest in guests.keys { guests[guest]?.expected.append(id) }
+        case .whisper(let id, let user):
+            guard try await actor.call(Self.self, operation) else { return }
+            for guest in guests.keys where Self.user(of: guest) == user { guests[guest]?.expected.append(id) }
+        case .announceAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
+        }
+    }
+
+    private mutating func end(_ guest: Int) {
+        if let number = guests.removeValue(forKey: guest)?.number { hooks.append(-number) }
+    }
+
+    mutating func check(_ actor: TestActor) async throws {
+        try verify(
+            actor.list(Self.name) == hooks, "onConnect and onDisconnect run once for each connection",
+            "\(actor.list(Self.name)), expected \(hooks)")
+        guard lastNumber > 0 else { return }
+        // The latest connection of a user provides the user's presence.
+        let presence = Dictionary(guests.map { (Self.user(of: $0), $1.number) }, uniquingKeysWith: max)
+        var positions: [Int: String] = [:]
+        for (index, guest) in guests {
+            let seen = try await read(index, actor)
+            try verify(
+                seen.notes == guest.expected, "a connection receives each of its events once",
+                "guest \(index): \(seen.notes), expected \(guest.expected)")
+            try verify(
+                presence.allSatisfy { seen.users[$0]?.integer == $1 }
+                    && (0...1).map(Self.user).allSatisfy { presence[$0] != nil || seen.users[$0] == nil },
+                "presence shows the connected users", "\(seen.users), expected \(presence)")
+            positions[index] = seen.position
+        }
+        let list = try await actor.world.get("/v2\(actor.path)/connections")
+        try verify(list.body["count"]?.integer == guests.count, "the open connections are listed", "\(list)")
+        for (index, position) in positions {
+            guests[index]?.position = position
+            guests[index]?.expected = []
+        }
+    }
+
+    /// The restore of one actor replaces its state, and leaves its connections open.
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        if scope == .deployment { self = backup } else { hooks = backup.hooks }
+    }
+
+    // MARK: Requests
+
+    /// Connects or resumes, and reads up to the presence snapshot, which follows the pending events.
+    private func read(
+        _ index: Int, _ actor: TestActor
+    ) async throws
+        -> (notes: [Int], users: JSONValue, position: String?)
+    {
+        let (number, start) = (guests[index]?.number ?? 0, guests[index]?.position)
+        var seen = (notes: [Int](), users: JSONValue.null, position: start)
+        let input = #"{"number":\#(number),"parameters":[\#(index),\#(number)]}"#
+        try await Self.send(.connect, input, as: index, after: start, to: actor) { part in
+            guard case .value(let json, let position) = part else { return true }
+            let value = try JSONValue(json.bytes)
+            if value["name"]?.string == "note" { seen.notes.append(value["payload"]?.integer ?? 0) }
+            (seen.users, seen.position) = (value["users"] ?? .null, position)
+            return value["users"] == nil
+        }
+        return seen
+    }
+
+    /// Sends a request to the actor's owner, and passes on the parts of its reply while `receive` is true.
+    private static func send(
+        _ command: ConnectionRequest.Command, _ input: String, as guest: Int, after position: String? = nil,
+        to actor: TestActor, receive: (ReplyPart) throws -> Bool
+    ) async throws {
+        guard let address = ActorAddress(path: "subject/\(actor.key)") else { return }
+        for host in actor.deployment.hosts {
+            let (parts, continuation) = AsyncThrowingStream.makeStream(of: ReplyPart.self)
+            let channel = ReplyChannel(StreamStart(credit: 1 << 30, position: position)) {
+                continuation.yield($0)
+            }
+            defer { channel.close() }
+            var request = ActorRequest(
+                target: address, operation: .connection(ConnectionRequest(command, Payload(input))))
+            request.context = RequestContext(connection: ConnectionID(rawValue: UInt64(guest)))
+            request.stream = channel
+            host.submit(request) { result in
+                if case .failure(let error) = result { continuation.finish(throwing: error) }
+                continuation.finish()
+            }
+            do {
+                for try await part in parts { guard try receive(part) else { break } }
+                return
+            } catch ActorError.Code.notOwner { continue } catch let error as ActorError {
+                throw Violation("a connection stays open", "guest \(guest): \(error)")
+            }
+        }
+        throw Violation("an actor has an owner", actor.key)
+    }
+
+    // MARK: Actor code
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        switch operation {
+        case .kick(let guest): turn.disconnect(.tag("\(guest)"))
+        case .announce(let id): turn.broadcast(\.note, id)
+        case .whisper(let id, let user): turn.broadcast(\.note, id, to: .user(user))
+        case .announceAndThrow:
+            turn.broadcast(\.note, 0)
+            turn.disconnect(.all)
+            throw ActorError("expected", "the action fails on purpose")
+        case .join, .leave: break
+        }
+    }
+}
+
+extension Subject {
+    typealias PresenceState = Int
+
+    /// A failover restarts the grace period, so a timeout would differ from the reference run.
+    var connectionOptions: ConnectionOptions { ConnectionOptions(gracePeriod: .days(10_000)) }
+
+    /// - Parameter parameters: the guest, and the number of its connection.
+    func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: [Int]) {
+        (connection.user, connection.tags) = (Connections.user(of: parameters[0]), ["\(parameters[0])"])
+        connection.presence = parameters[1]
+        turn.append(parameters[1], to: Connections.name)
+    }
+
+    func onDisconnect(_ turn: inout Turn<Self>, _ connection: ActorConnection<Self>, reason: DisconnectReason)
+    {
+        turn.append(-(connection.presence ?? 0), to: Connections.name)
+    }
+}
