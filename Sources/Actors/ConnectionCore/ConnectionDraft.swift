@@ -52,17 +52,13 @@ package struct ConnectionDraft: Sendable {
 
     /// The open connections of an audience, oldest first.
     package func records(in audience: ConnectionAudience) -> [ConnectionRecord] {
-        func records(
-            _ ids: Set<ConnectionID>?, where matches: (ConnectionRecord) -> Bool
-        )
-            -> [ConnectionRecord]
-        {
-            (ids ?? []).union(edited.keys).compactMap { self[$0] }.filter(matches)
+        func records(_ ids: Set<ConnectionID>?, _ matches: (ConnectionRecord) -> Bool) -> [ConnectionRecord] {
+            (ids ?? []).union(regrouped[audience] ?? []).compactMap { self[$0] }.filter(matches)
                 .sorted { $0.ordinal < $1.ordinal }
         }
         switch audience {
-        case .all: return records(Set(book.open.keys)) { _ in true }
-        case .others: return records(Set(book.open.keys)) { $0.id != senderID }
+        case .all: return records(Set(book.open.keys).union(edited.keys)) { _ in true }
+        case .others: return records(Set(book.open.keys).union(edited.keys)) { $0.id != senderID }
         case .sender: return sender.map { [$0] } ?? []
         case .connection(let id): return self[id].map { [$0] } ?? []
         case .user(let user): return records(book.byUser[user]) { $0.user == user }
@@ -117,7 +113,12 @@ package struct ConnectionDraft: Sendable {
             lastPresenceRevision += 1
             record.presenceRevision = lastPresenceRevision
         }
-        if record != old { edited[record.id] = record }
+        guard record != old else { return }
+        edited[record.id] = record
+        if record.user != old?.user { regrouped[.user(record.user), default: []].insert(record.id) }
+        for tag in record.tags.subtracting(old?.tags ?? []) {
+            regrouped[.tag(tag), default: []].insert(record.id)
+        }
     }
 
     package mutating func send(

@@ -52,6 +52,18 @@ struct DeliveryTests {
         }
     }
 
+    @Test func audiencesFollowTheChangesOfTheirOwnTurn() throws {
+        var room = Room()
+        var (first, second) = (try room.join("a"), try room.join("a"))
+        var draft = ConnectionDraft(room.book)
+        (first.user, second.tags) = ("b", ["red"])
+        for record in [first, second] { try draft.update(record) }
+        let audiences: [ConnectionAudience] = [.user("a"), .user("b"), .tag("red"), .all]
+        #expect(audiences.map { draft.records(in: $0).map(\.ordinal) } == [[2], [1], [2], [1, 2]])
+        try draft.close(.tag("red"), message: "")
+        #expect(audiences.map { draft.records(in: $0).map(\.ordinal) } == [[], [1], [], [1]])
+    }
+
     @Test func theLogIsBoundedByBytesAndDeletedWithTheLastConnection() throws {
         var room = Room()
         let record = try room.join("a")

@@ -53,7 +53,8 @@ struct Connections: Feature {
             end(guest)
             (guests[guest], lastNumber) = (Guest(number: number), number)
             hooks.append(number)
-            guests[guest]?.position = try await read(guest, actor).position
+            let position = try await read(guest, actor).position
+            guests[guest]?.position = position
         case .leave(let guest):
             guard let number = guests[guest]?.number else { return }
             try await Self.send(.disconnect, #"{"number":\#(number)}"#, as: guest, to: actor) { _ in true }
