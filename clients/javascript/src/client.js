@@ -10,6 +10,7 @@ import { nodeURLs } from "./node-urls.js"
 import { Observation } from "./observation.js"
 import { watchPage } from "./page.js"
 import { ReplyStream } from "./reply-stream.js"
+import { Search } from "./search.js"
 import { Session } from "./session.js"
 import { settings } from "./settings.js"
 
@@ -55,6 +56,8 @@ export class Client {
     }
     /** How long a call may take that does not say. */
     this.timeoutMs = timeoutMs
+    /** Lists, counts and bulk commands. */
+    this.actors = new Search(seeds, this.#world, this)
     const session = new Session()
     const isDirect = direct ?? seeds.every(seed => seed.socket.startsWith("ws:"))
     this.#connections = new Connections(seeds, isDirect, session, this.#world, () => this.#changed())

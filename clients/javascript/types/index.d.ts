@@ -91,6 +91,8 @@ export interface Client<Registry = any> {
   actor<Name extends KindName<Registry>>(
     kind: Name, key: string | readonly string[],
   ): Actor<KindOf<Registry, Name>>
+  /** Finds, counts and manages many actors at once. */
+  readonly actors: Actors<Registry>
   /** Calls the listener when the status has changed, or `online`. Returns what ends that. */
   on(name: "status", listener: (status: Status) => void): () => void
   on(name: "online", listener: (online: boolean) => void): () => void
@@ -108,6 +110,113 @@ export interface Limits {
   timeoutMs?: number
   /** Ends the waiting. What the actor has taken stays. */
   signal?: AbortSignal
+}
+
+export type AttributeValue = string | number | bigint | boolean | Date
+
+/** A value, a list of alternatives, `null` for no value, or comparisons. */
+export type AttributeCondition = AttributeValue | null | readonly (AttributeValue | null)[]
+  | { gt?: AttributeValue; gte?: AttributeValue; lt?: AttributeValue; lte?: AttributeValue; prefix?: string }
+
+/** Selects actors. An actor must meet all conditions. A member that is `undefined` throws a `TypeError`. */
+export interface Filter<Name extends string = string> {
+  kind?: Name | readonly Name[]
+  status?: Run["status"] | readonly Run["status"][]
+  /** Conditions on search attributes, by name. */
+  attributes?: Record<string, AttributeCondition>
+  /** The start of the key in its path form, such as `org-1/`. */
+  prefix?: string
+  /** The name of the current or failed step; `null` for runs that have none. */
+  step?: string | null
+  /** Text that the run's error contains, in any letter case. */
+  error?: string
+  /** The exact type of the run's error; `null` for runs without an error. */
+  errorType?: string | null
+  /** Whether the run has an error. */
+  failing?: boolean
+  /** The minimum time that the run has had its status, such as `90s`, `15m`, `1h` or `2d`. */
+  older?: string
+  newer?: string
+  /** A time, or an age such as `2d`. */
+  createdAfter?: Date | string
+  createdBefore?: Date | string
+  /** The parent of child runs, as `kind/key`. */
+  parent?: string
+  /** Text that is the start of the key, the value of an attribute, the step, or a part of the error. */
+  q?: string
+}
+
+export interface ListOptions extends Limits {
+  /** A leading `-` reverses the order. The default is `key`. */
+  sort?: `${"" | "-"}${"key" | "created" | "since" | `attr.${string}`}`
+  /** The maximum number of actors in a page, from 1 to 1,000. The default is 100. */
+  limit?: number
+  /** The `next` of the previous page. */
+  after?: string
+  /** The members to return besides `kind` and `key`. The default is all members. */
+  fields?: readonly string[]
+}
+
+export interface Page<State = any> {
+  actors: Description<State>[]
+  /** Undefined on the last page. */
+  next: string | undefined
+  /** The number of actors that cannot match yet, because their attributes are being backfilled. */
+  unindexed: number
+}
+
+export type Grouping = "kind" | "status" | "step" | "errorType" | "error" | `attr.${string}`
+
+export interface CountOptions extends Limits {
+  group?: Grouping | readonly Grouping[]
+  /** The maximum number of groups, from 1 to 1,000. The default is 100. */
+  limit?: number
+}
+
+export interface Counts {
+  count: number
+  /** The largest group comes first. Groups by step or error also describe their oldest run. */
+  groups: {
+    values: Record<string, string | number | bigint | boolean | null>
+    count: number
+    oldest?: string
+    example?: string
+    message?: string
+  }[]
+  /** Whether smaller groups were omitted. */
+  more: boolean
+  unindexed: number
+}
+
+/** The arguments of a management command. The timeout applies to each page of 100 actors. */
+export interface BulkOptions extends Limits {
+  by?: string
+  reason?: string
+  rollback?: boolean
+  step?: string
+  input?: unknown
+  queue?: string
+}
+
+export interface BulkReport {
+  changed: number
+  unchanged: number
+  rejected: { kind: string; key: string[]; error: ApusError }[]
+}
+
+/** Searches use HTTP, need the `read` scope, and wake no actor. */
+export interface Actors<Registry = any> {
+  /** Returns one page of the matching actors. */
+  list<Name extends KindName<Registry>>(
+    filter?: Filter<Name>, options?: ListOptions,
+  ): Promise<Page<Part<KindOf<Registry, Name>, "state">>>
+  /** Yields all matching actors, page by page. */
+  all<Name extends KindName<Registry>>(
+    filter?: Filter<Name>, options?: ListOptions,
+  ): AsyncGenerator<Description<Part<KindOf<Registry, Name>, "state">>, void>
+  count(filter?: Filter<KindName<Registry>>, options?: CountOptions): Promise<Counts>
+  /** Applies a management command, such as `recover`, to all matching actors. Needs the `operate` scope. */
+  command(command: string, filter: Filter<KindName<Registry>>, options?: BulkOptions): Promise<BulkReport>
 }
 
 export interface StreamOptions {
@@ -418,6 +527,8 @@ export interface Description<State = any> {
   expiresAt?: string
   state: State
   input?: unknown
+  /** The values of the kind's search attributes. */
+  attributes?: Record<string, unknown>
   run?: Run
   /** How many messages wait in each. */
   queues: Record<string, number>
@@ -443,6 +554,16 @@ export interface Run {
   reason?: string
   /** The operations of unfinished joins and races that have no history entry yet. */
   open?: { path: string; kind: string; status: string; [member: string]: any }[]
+  /** The name of the current operation, or of the step that made the run fail. */
+  step?: string
+  /** The error that keeps the run from progressing, such as the last error of a step that it retries. */
+  error?: { type: string; message: string }
+  /** Descriptions of all running steps and waits, if there are several. */
+  waits?: string[]
+  /** The actors whose runs this run waits for, as `kind/key`. */
+  awaits?: string[]
+  /** The failed branches of unfinished joins and races. */
+  failedBranches?: { path: string; type: string; message: string }[]
   /** What the run has returned. */
   output?: any
   failure?: { type: string; message: string }

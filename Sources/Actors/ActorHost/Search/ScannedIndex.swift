@@ -65,15 +65,4 @@ extension HostStore {
     package func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex {
         try ScannedIndex(self, partition)
     }
-
-    /// The actors whose runs have had a status since before a time, oldest first, as the state store has
-    /// them.
-    package func runs(
-        ofKind kind: String, status: String, sinceBefore time: UInt64, limit: Int, in partition: PartitionID
-    ) throws(StoreError) -> [(id: ActorID, since: UInt64)] {
-        let range = IndexRange.since(status, of: kind).clipped(to: IndexRange.value(ofTime: time))
-        return try index(of: partition).postings(in: range, limit: limit).map { posting in
-            (posting.actor, posting.suffix.prefix(8).reduce(0) { $0 << 8 | UInt64($1) })
-        }
-    }
 }

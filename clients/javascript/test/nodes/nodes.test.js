@@ -23,6 +23,22 @@ after(async () => {
   await nodes.stop()
 })
 
+test("actors are listed, counted and paused by filter across the nodes", async () => {
+  const keys = Array.from({ length: 12 }, (_, index) => ["found & +", String(index).padStart(2, "0")])
+  for (const key of keys) await client.actor("order", key).create()
+  const filter = { kind: "order", prefix: "found & +/", step: "wait-approval" }
+  await until("all orders wait", async () => (await client.actors.count(filter)).count === 12)
+  const listed = []
+  for await (const actor of client.actors.all(filter, { sort: "-key", limit: 5 })) listed.push(actor.key)
+  assert.deepEqual(listed, keys.reverse())
+
+  const report = await client.actors.command("pause", { prefix: "found & +/1" }, { by: "ada" })
+  assert.deepEqual(report, { changed: 2, unchanged: 0, rejected: [] })
+  const { groups } = await client.actors.count({ prefix: filter.prefix }, { group: "status" })
+  assert.deepEqual(groups.map(group => [group.values.status, group.count]), [["waiting", 10], ["paused", 2]])
+  await assert.rejects(client.actors.list({ attributes: { colour: "red" } }), /unknown search attribute/)
+})
+
 test("an actor is made, called, asked, steered and destroyed", async () => {
   const order = client.actor("order", ["2024", "ü/1"])
   await assert.rejects(order.get(), { group: "actor", code: "not_found" })

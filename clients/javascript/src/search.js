@@ -1,0 +1,208 @@
+import { backoff } from "./clock.js"
+import { ApusError, clientError } from "./errors.js"
+import { format, parse } from "./json.js"
+
+/** @typedef {import("../types/index.js").Filter} Filter */
+/** @typedef {import("../types/index.js").Limits} Limits */
+
+const conditions = [
+  "kind", "status", "prefix", "step", "error", "errorType", "failing", "older", "newer", "createdAfter",
+  "createdBefore", "parent", "q",
+]
+
+/** Finds, counts and manages many actors through the HTTP API. */
+export class Search {
+  #nodes
+  #world
+  #client
+
+  /**
+   * @param {import("./node-urls.js").NodeURL[]} nodes
+   * @param {import("./connections.js").World} world
+   * @param {{ timeoutMs: number, status: string }} client
+   */
+  constructor(nodes, world, client) {
+    this.#nodes = nodes.map(node => node.http.replace(/\/connect$/, ""))
+    this.#world = world
+    this.#client = client
+  }
+
+  /**
+   * @param {Filter} filter
+   * @param {import("../types/index.js").ListOptions} options
+   */
+  async list(filter = {}, { sort, limit, after, fields, ...limits } = {}) {
+    const pairs = parameters(filter)
+    const query = [...pairs, ...present({ sort, limit, after, fields })]
+    const page = await this.#send("GET", "/actors", query, limits)
+    const isBasic = (sort ?? "key") === "key" && pairs.filter(([name]) => name === "kind").length <= 1
+      && pairs.every(([name]) => ["kind", "status", "older"].includes(name))
+    // Earlier releases ignore the parameters that they do not know.
+    if (!isBasic && !page.indexed || filter.older !== undefined && page.olderSeconds === undefined) {
+      throw new ApusError("request", "malformed", "the node runs an older release without this search")
+    }
+    const last = page.actors.at(-1)
+    const next = page.next ?? (last && [last.kind, ...last.key].map(encodeURIComponent).join("/"))
+    return { actors: page.actors, next: page.more ? next : undefined, unindexed: page.unindexed ?? 0 }
+  }
+
+  /**
+   * @param {Filter} [filter]
+   * @param {import("../types/index.js").ListOptions} [options]
+   */
+  async *all(filter = {}, options = {}) {
+    let { after } = options
+    do {
+      const page = await this.list(filter, { ...options, after })
+      yield* page.actors
+      after = page.next
+    } while (after !== undefined)
+  }
+
+  /**
+   * @param {Filter} filter
+   * @param {import("../types/index.js").CountOptions} options
+   */
+  async count(filter = {}, { group, limit, ...limits } = {}) {
+    const pairs = [...parameters(filter), ...present({ group, limit })]
+    return { unindexed: 0, ...await this.#send("GET", "/actors/count", pairs, limits) }
+  }
+
+  /**
+   * @param {string} command
+   * @param {Filter} filter
+   * @param {import("../types/index.js").BulkOptions} options
+   */
+  async command(command, filter, { timeoutMs, signal, ...body } = {}) {
+    const pairs = [["command", command], ...parameters(filter)]
+    // With one key, each actor receives the command once, even if a page is sent again.
+    const key = crypto.getRandomValues(new Uint32Array(4)).join("-")
+    const text = format(body)
+    const report = { changed: 0, unchanged: 0, rejected: /** @type {any[]} */ ([]) }
+    let after
+    do {
+      const query = [...pairs, ...present({ after })]
+      const page = await this.#send("POST", "/actors", query, { timeoutMs, signal }, { key, text })
+      for (const { kind, key: parts, changed, error } of page.actors) {
+        if (error) report.rejected.push({ kind, key: parts, error: ApusError.from(error) })
+        else if (changed) report.changed++
+        else report.unchanged++
+      }
+      after = page.more ? page.next : undefined
+    } while (after !== undefined)
+    return report
+  }
+
+  /**
+   * Tries the nodes in turn until one gives a final response, or the time is up.
+   * @param {string} method
+   * @param {string} path
+   * @param {string[][]} pairs
+   * @param {Limits} limits
+   * @param {{ key: string, text: string | undefined }} [body]
+   * @returns {Promise<any>}
+   */
+  async #send(method, path, pairs, { timeoutMs = this.#client.timeoutMs, signal }, body) {
+    const { clock, settings, random } = this.#world
+    const query = pairs.map(pair => pair.map(encodeURIComponent).join("=")).join("&")
+    const stop = new AbortController()
+    const abort = () => stop.abort(signal?.reason)
+    let failure = clientError("timed_out", `no response within ${timeoutMs} ms`)
+    const cancelTimeout = clock.after(timeoutMs, () => stop.abort(failure))
+    signal?.addEventListener("abort", abort)
+    if (signal?.aborted) abort()
+    try {
+      for (let attempt = 0; ; attempt++) {
+        if (this.#client.status === "closed") throw clientError("closed", "the client is closed")
+        stop.signal.throwIfAborted()
+        const url = `${this.#nodes[attempt % this.#nodes.length]}${path}?${query}`
+        const outcome = await this.#attempt(url, method, body, stop.signal)
+        stop.signal.throwIfAborted()
+        if (!(outcome instanceof ApusError)) return outcome
+        failure = outcome
+        const pause = backoff(settings.patience, attempt + 1, random())
+        await new Promise(resolve => clock.after(pause, () => resolve(undefined)))
+      }
+    } finally {
+      cancelTimeout()
+      signal?.removeEventListener("abort", abort)
+    }
+  }
+
+  /**
+   * @param {string} url
+   * @param {string} method
+   * @param {{ key: string, text: string | undefined } | undefined} body
+   * @param {AbortSignal} signal
+   * @returns {Promise<any>} the document, or an error after which another attempt may succeed
+   */
+  async #attempt(url, method, body, signal) {
+    const { fetch, getToken } = this.#world
+    const token = await getToken?.()
+    const headers = {
+      ...token && { authorization: `Bearer ${token}` },
+      ...body && { "content-type": "application/json", "idempotency-key": body.key },
+    }
+    let status, text
+    try {
+      const response = await fetch(url, { method, headers, body: body?.text, signal, cache: "no-store" })
+      status = response.status
+      text = await response.text()
+    } catch {
+      return clientError("unreachable", `cannot reach ${new URL(url).origin}`)
+    }
+    let document
+    try { document = parse(text) } catch { document = undefined }
+    if (status === 200 && document) return document
+    const error = document?.error
+      ? ApusError.from(document.error)
+      : clientError("unreachable", `${new URL(url).origin} responded with status ${status}`)
+    if (status === 429 || status > 501 && !error.is("cluster", "upgrade_pending")) return error
+    throw error
+  }
+}
+
+/**
+ * @param {Filter} filter
+ * @returns {string[][]}
+ * @throws {TypeError} for a condition that would otherwise be dropped, and so select more actors
+ */
+function parameters({ attributes = {}, ...others }) {
+  const pairs = []
+  for (const [name, value] of Object.entries(others)) {
+    if (!conditions.includes(name)) {
+      throw new TypeError(`unknown filter ${name}; expected attributes or one of: ${conditions.join(", ")}`)
+    }
+    pairs.push(...texts(name, value))
+  }
+  for (const [name, condition] of Object.entries(attributes)) {
+    const isComparison = typeof condition === "object" && condition !== null && !Array.isArray(condition)
+      && !(condition instanceof Date)
+    const comparisons = isComparison ? Object.entries(condition) : [["eq", condition]]
+    if (comparisons.length === 0) throw new TypeError(`the filter for attribute ${name} has no comparison`)
+    for (const [comparison, value] of comparisons) pairs.push(...texts(`attr.${name}.${comparison}`, value))
+  }
+  return pairs
+}
+
+/**
+ * @param {string} name
+ * @param {any} value
+ * @returns {string[][]}
+ */
+function texts(name, value) {
+  const values = [value].flat()
+  if (values.length === 0 || values.includes(undefined)) {
+    throw new TypeError(`the filter ${name} has no value; omit the member to match all actors`)
+  }
+  return values.map(one => [name, one instanceof Date ? one.toISOString() : String(one ?? "")])
+}
+
+/**
+ * @param {Record<string, any>} options
+ * @returns {string[][]}
+ */
+function present(options) {
+  return Object.entries(options).filter(([, value]) => value !== undefined)
+    .map(([name, value]) => [name, [value].flat().join(",")])
+}

@@ -1,0 +1,60 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { Client } from "../../src/client.js"
+
+/** A client whose requests get these responses in turn. @param {[number, any][]} responses */
+function clientWith(...responses) {
+  /** @type {{ url: URL, headers: any }[]} */
+  const requests = []
+  /** @param {string} url @param {any} options */
+  const fetch = async (url, { headers }) => {
+    requests.push({ url: new URL(url), headers })
+    const [status, body] = responses.shift() ?? assert.fail("one request too many")
+    return { status, text: async () => JSON.stringify(body) }
+  }
+  const { actors } = new Client(["http://a:1", "http://b:1/apus"], { token: "t", world: { fetch } })
+  return { actors, requests }
+}
+
+test("a filter's text stays text in the query", async () => {
+  const { actors, requests } = clientWith([200, { actors: [], more: false, indexed: true }])
+  await actors.list({
+    error: "a+b&kind=x 100%", step: null,
+    attributes: { due: { lt: new Date(0) }, customer: ["ü", 2n ** 60n] },
+  })
+  assert.deepEqual([...requests[0].url.searchParams], [
+    ["error", "a+b&kind=x 100%"], ["step", ""], ["attr.due.lt", "1970-01-01T00:00:00.000Z"],
+    ["attr.customer.eq", "ü"], ["attr.customer.eq", "1152921504606846976"],
+  ])
+  assert.equal(requests[0].headers.authorization, "Bearer t")
+})
+
+test("a condition that would be dropped is an error", async () => {
+  const { actors, requests } = clientWith()
+  /** @type {any[]} */
+  const filters = [
+    { stauts: "failed" }, { status: [] }, { prefix: undefined }, { attributes: { customer: undefined } },
+    { attributes: { total: {} } },
+  ]
+  for (const filter of filters) {
+    await assert.rejects(actors.command("cancel", { kind: "a", ...filter }), TypeError)
+  }
+  assert.equal(requests.length, 0)
+})
+
+test("the page of a node that ignores the filter is rejected", async () => {
+  const { actors } = clientWith([200, { actors: [{ kind: "order", key: ["1"] }], more: false }])
+  await assert.rejects(actors.list({ attributes: { customer: "c" } }), /older release/)
+})
+
+test("a bulk command repeats a page at the next node with the same key", async () => {
+  const moved = { error: { group: "node", code: "moved", message: "try again" } }
+  const { actors, requests } = clientWith(
+    [503, moved], [200, { actors: [{ changed: true }], more: true, next: "a/1" }],
+    [200, { actors: [{ changed: false }], more: false }])
+  assert.deepEqual(await actors.command("restart", { kind: "a" }), { changed: 1, unchanged: 1, rejected: [] })
+  const targets = requests.map(({ url }) => url.host + url.pathname)
+  assert.deepEqual(targets, ["a:1/actors", "b:1/apus/actors", "a:1/actors"])
+  assert.equal(new Set(requests.map(request => request.headers["idempotency-key"])).size, 1)
+  assert.equal(requests[2].url.searchParams.get("after"), "a/1")
+})
