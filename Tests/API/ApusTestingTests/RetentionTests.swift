@@ -50,7 +50,19 @@ private struct Archive: DurableActor {
     }
 }
 
+private struct Booth: DurableActor {
+    let retention = RetentionPolicy(idle: .minutes(10))
+
+    func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: NoInput) {
+    }
+
+    func onDestroy(_ turn: inout Turn<Self>) {
+        turn.send("booth", to: \.names, of: \Office.archive, key: "all")
+    }
+}
+
 private struct Office: Registry {
+    let booth = Booth()
     let job: Job
     let archive = Archive()
 
@@ -133,6 +145,16 @@ struct RetentionTests {
         try await node.client.job("fail").keep(false)
         #expect(try await node.expired(after: .hours(23)) == ["wait"])
         #expect(try await node.expired(after: .hours(2)) == ["complete", "fail", "wait"])
+    }
+
+    @Test func anOpenConnectionKeepsAHibernatedActor() async throws {
+        let node = try await TestNode(Office())
+        let connection = try await node.client.booth("a").openConnection(NoInput())
+        #expect(try await node.expired(after: .hours(1)) == [])
+        await connection.close()
+        try await node.settle()
+        #expect(try await node.expired(after: .minutes(9)) == [])
+        #expect(try await node.expired(after: .minutes(10)) == ["booth"])
     }
 
     @Test func timeWithoutAPolicyDoesNotCountAsIdle() async throws {
