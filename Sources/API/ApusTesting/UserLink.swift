@@ -15,10 +15,6 @@ final class UserLink: ActorService {
         let reply: @Sendable (Result<ActorReply, ActorError>) -> Void
         /// The current attempt; nil while the user is offline.
         var attempt: Attempt?
-
-        var isConnect: Bool {
-            if case .connection(let use) = request.operation { use.command == .connect } else { false }
-        }
     }
 
     private struct Attempt {
@@ -42,7 +38,7 @@ final class UserLink: ActorService {
     func setOnline(_ isOnline: Bool) {
         let (waiting, interrupted) = state.withLock { state in
             state.isOnline = isOnline
-            let ids = isOnline ? [] : state.calls.filter(\.value.isConnect).keys.sorted()
+            let ids = isOnline ? [] : state.calls.filter(\.value.request.operation.isConnect).keys.sorted()
             return (state.calls.keys.sorted(), ids.compactMap { state.calls[$0]?.attempt.take() })
         }
         interrupted.forEach(cancel)
@@ -50,15 +46,15 @@ final class UserLink: ActorService {
     }
 
     private func send(_ id: UInt64) {
-        let next = state.withLock { state -> (ActorRequest, Bool, UInt64)? in
+        let next = state.withLock { state -> (ActorRequest, UInt64)? in
             guard state.isOnline, let call = state.calls[id], call.attempt == nil else { return nil }
             state.lastNumber += 1
             state.calls[id]?.attempt = Attempt(number: state.lastNumber)
-            return (call.request, call.isConnect, state.lastNumber)
+            return (call.request, state.lastNumber)
         }
-        guard case (var request, let isConnect, let number)? = next else { return }
+        guard case (var request, let number)? = next else { return }
         var attempt = Attempt(number: number)
-        if isConnect, let stream = request.stream {
+        if request.operation.isConnect, let stream = request.stream {
             request.prepareRetry(after: stream.progress)
             attempt.channel = Self.relay(to: stream)
             request.stream = attempt.channel

@@ -55,7 +55,8 @@ actor PeerExchange {
     func call(
         _ body: PeerCall.Body, at node: NodeID, then: @escaping @Sendable (CallOutcome) -> Void
     ) -> UInt64? {
-        guard ledger.maySend(to: node) else {
+        let isConnection = if case .request(let request) = body { request.operation.isConnect } else { false }
+        guard ledger.maySend(to: node, isConnection: isConnection) else {
             then(.answered(.failure(.overloaded)))
             return nil
         }
@@ -76,7 +77,7 @@ actor PeerExchange {
             then(.notSent)
             return nil
         }
-        ledger.sent(id, to: node, for: then)
+        ledger.sent(id, to: node, for: then, isConnection: isConnection)
         if let stream { streams.forward(id, to: node, into: stream) }
         return id
     }
@@ -227,13 +228,16 @@ actor PeerExchange {
         let id = call.id
         switch call.body {
         case .request(var request):
-            guard hasRoom(for: node) else { return answer(id, .failure(.overloaded), to: node) }
+            let isConnection = request.operation.isConnect
+            guard hasRoom(for: node, isConnection: isConnection) else {
+                return answer(id, .failure(.overloaded), to: node)
+            }
             if let start = call.stream { request.stream = serveStream(id, start, for: node) }
             // The host refuses what this node does not own; it is never passed on.
             let token = host.submit(request) { [weak self, loop] result in
                 loop.post { [weak self] in self?.assumeIsolated { $0.performed(id, result, for: node) } }
             }
-            ledger.serve(id, for: node, as: token)
+            ledger.serve(id, for: node, as: token, isConnection: isConnection)
         case .abandon:
             guard let token = ledger.endServing(id, for: node) else { return }
             streams.endServed(id, for: node)
@@ -262,8 +266,9 @@ actor PeerExchange {
         if streams.channel(id, for: node) != nil { answer(id, .part(part), to: node) }
     }
 
-    private func hasRoom(for node: NodeID) -> Bool {
-        ledger.mayServe(node, subscriptions: served[node]?.subscriptions.count ?? 0)
+    private func hasRoom(for node: NodeID, isConnection: Bool = false) -> Bool {
+        ledger.mayServe(
+            node, subscriptions: served[node]?.subscriptions.count ?? 0, isConnection: isConnection)
     }
 
     private func performed(_ id: UInt64, _ result: Result<ActorReply, ActorError>, for node: NodeID) {

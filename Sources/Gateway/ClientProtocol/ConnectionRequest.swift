@@ -43,3 +43,10 @@ public struct ConnectionRequest: Hashable, Sendable {
         return ConnectionRequest(.list, Payload(json.bytes))
     }
 }
+
+extension ActorRequest.Operation {
+    /// Whether the operation opens or resumes a connection, and so lasts as long as its client stays.
+    package var isConnect: Bool {
+        if case .connection(let use) = self { use.command == .connect } else { false }
+    }
+}

@@ -161,6 +161,17 @@ import Testing
         #expect(try await log(node) == ["+ada", "+bob", "-bob left 0"])
     }
 
+    @Test func anActorExpiresOnlyAfterItsLastConnection() async throws {
+        let lounge = Lounge(retention: RetentionPolicy(idle: .hours(1)))
+        let node = try await TestNode(Lounges(lounge: lounge), patience: .seconds(60))
+        let ada = try await Guest(node.user("ada"))
+        try await node.advance(by: .hours(5))
+        #expect(try await log(node) == ["+ada"])
+        await ada.connection.close()
+        try await node.advance(by: .hours(2))
+        #expect(await error { _ = try await log(node) }?.is(.actorNotFound) == true)
+    }
+
     @Test func failingHooksChangeNothing() async throws {
         let node = try await makeNode()
         let eve = try await node.user("eve")

@@ -75,6 +75,7 @@ struct Lounge: DurableActor {
 
     var greeting = "hello"
     var connectionOptions = ConnectionOptions()
+    var retention = RetentionPolicy.forever
 
     func makeMemory() -> Cache { Cache() }
     func onWake(_ turn: inout Turn<Self>) { turn.state.wakes += 1 }

@@ -13,17 +13,24 @@ package struct PeerLedger<Caller> {
 
     private let outgoingMax: Int
     private let incomingMax: Int
+    private let connectionsMax: Int
     private var outgoing: [UInt64: (node: NodeID, caller: Caller)] = [:]
     private var outgoingCounts: [NodeID: Int] = [:]
     private var incoming: [NodeID: [UInt64: RequestToken]] = [:]
+    /// The calls that carry clients' connections. They last for hours, so they have their own limit.
+    private var outgoingConnections: [NodeID: Set<UInt64>] = [:]
+    private var incomingConnections: [NodeID: Set<UInt64>] = [:]
     private var lastID: UInt64
 
     /// - Parameters:
     ///   - seed: differs between processes, so that a response to an earlier process matches no call.
     ///   - outgoingMax: calls in progress to one node.
     ///   - incomingMax: calls and subscriptions that are served for one node.
-    package init(seed: UInt64, outgoingMax: Int = 16_384, incomingMax: Int = 32_768) {
-        (self.outgoingMax, self.incomingMax) = (outgoingMax, incomingMax)
+    ///   - connectionsMax: connections that are forwarded to one node, or served for one.
+    package init(
+        seed: UInt64, outgoingMax: Int = 16_384, incomingMax: Int = 32_768, connectionsMax: Int = 131_072
+    ) {
+        (self.outgoingMax, self.incomingMax, self.connectionsMax) = (outgoingMax, incomingMax, connectionsMax)
         lastID = seed << 24
     }
 
@@ -38,9 +45,15 @@ package struct PeerLedger<Caller> {
 
     // MARK: Outgoing calls
 
-    package func maySend(to node: NodeID) -> Bool { outgoingCounts[node, default: 0] < outgoingMax }
+    package func maySend(to node: NodeID, isConnection: Bool = false) -> Bool {
+        let connections = outgoingConnections[node]?.count ?? 0
+        return isConnection
+            ? connections < connectionsMax : outgoingCounts[node, default: 0] - connections < outgoingMax
+    }
 
-    package mutating func sent(_ id: UInt64, to node: NodeID, for caller: Caller) {
+    package mutating func sent(_ id: UInt64, to node: NodeID, for caller: Caller, isConnection: Bool = false)
+    {
+        if isConnection { outgoingConnections[node, default: []].insert(id) }
         outgoing[id] = (node, caller)
         outgoingCounts[node, default: 0] += 1
     }
@@ -56,23 +69,31 @@ package struct PeerLedger<Caller> {
     private mutating func take(_ id: UInt64) -> (node: NodeID, caller: Caller)? {
         guard let call = outgoing.removeValue(forKey: id) else { return nil }
         outgoingCounts[call.node, default: 1] -= 1
+        outgoingConnections[call.node]?.remove(id)
         return call
     }
 
     // MARK: Incoming calls
 
-    package func mayServe(_ node: NodeID, subscriptions: Int = 0) -> Bool {
-        (incoming[node]?.count ?? 0) + subscriptions < incomingMax
+    package func mayServe(_ node: NodeID, subscriptions: Int = 0, isConnection: Bool = false) -> Bool {
+        let connections = incomingConnections[node]?.count ?? 0
+        return isConnection
+            ? connections < connectionsMax
+            : (incoming[node]?.count ?? 0) - connections + subscriptions < incomingMax
     }
 
-    package mutating func serve(_ id: UInt64, for node: NodeID, as token: RequestToken) {
+    package mutating func serve(
+        _ id: UInt64, for node: NodeID, as token: RequestToken, isConnection: Bool = false
+    ) {
+        if isConnection { incomingConnections[node, default: []].insert(id) }
         incoming[node, default: [:]][id] = token
     }
 
     /// The host has responded, or the node has abandoned the call.
     /// - Returns: nil if the call had ended already.
     package mutating func endServing(_ id: UInt64, for node: NodeID) -> RequestToken? {
-        incoming[node]?.removeValue(forKey: id)
+        incomingConnections[node]?.remove(id)
+        return incoming[node]?.removeValue(forKey: id)
     }
 
     // MARK: Failures
@@ -82,6 +103,7 @@ package struct PeerLedger<Caller> {
         let ids =
             outgoingCounts[node, default: 0] > 0 ? outgoing.filter { $0.value.node == node }.map(\.key) : []
         let served = incoming.removeValue(forKey: node) ?? [:]
+        incomingConnections[node] = nil
         return Loss(
             outgoing: ids.sorted().compactMap { take($0)?.caller },
             incoming: served.sorted { $0.key < $1.key }.map { (id: $0.key, token: $0.value) })
