@@ -218,7 +218,23 @@ public final class ApusConnection: Sendable {
     }
 
     private func openSocket(_ link: LinkID, _ address: NodeAddress) {
-        let owner = LinkSocket(connection: self, link: link)
+        guard let provider = configuration.accessTokenProvider else { return dial(address, link, token: nil) }
+        let token = LinkToken(provider: provider) { [weak self] frame in
+            self?.decide { _, _, effects in effects.append(.send(link, frame)) }
+        }
+        Task {
+            do {
+                try await token.load()
+                dial(address, link, token: token)
+            } catch {
+                logger.warning("cannot get an access token: \(error)")
+                decide { core, now, effects in core.closed(link, now: now, &effects) }
+            }
+        }
+    }
+
+    private func dial(_ address: NodeAddress, _ link: LinkID, token: LinkToken?) {
+        let owner = LinkSocket(connection: self, link: link, token: token)
         dialer.connect(to: address, on: loop, within: configuration.connectTimeout)
             .flatMapThrowing { try ConnectionSocket.upgrade($0, host: address.authority, owner: owner) }
             .whenFailure { [self] error in
@@ -248,8 +264,10 @@ extension RoutingCore.Settings {
 private final class LinkSocket: SocketOwner {
     private let connection: ApusConnection
     private let link: LinkID
+    private let token: LinkToken?
 
-    init(connection: ApusConnection, link: LinkID) {
+    init(connection: ApusConnection, link: LinkID, token: LinkToken?) {
+        self.token = token
         self.connection = connection
         self.link = link
     }
@@ -257,7 +275,7 @@ private final class LinkSocket: SocketOwner {
     func socketOpened(_ channel: any Channel) {
         connection.state.withLock { $0.sockets[link] = ApusConnection.Socket(channel: channel) }
         let isWanted = connection.decide(isOnLoop: true) { [link] core, now, effects in
-            core.opened(link, now: now, &effects)
+            core.opened(link, token: token?.current, now: now, &effects)
         }
         guard !isWanted else { return }
         connection.state.withLock { $0.sockets[link] = nil }
@@ -265,12 +283,14 @@ private final class LinkSocket: SocketOwner {
     }
 
     func socketReceived(_ frames: [ServerFrame]) {
+        if let token { for frame in frames { token.received(frame) } }
         connection.decide(isOnLoop: true) { [link] core, now, effects in
             for frame in frames { core.received(frame, from: link, now: now, &effects) }
         }
     }
 
     func socketClosed() {
+        token?.stop()
         connection.state.withLock { $0.sockets[link] = nil }
         connection.decide(isOnLoop: true) { [link] core, now, effects in
             core.closed(link, now: now, &effects)

@@ -4,6 +4,11 @@ import ClientProtocol
 public struct ClientConfiguration: Sendable {
     /// The access token, for nodes that require authentication.
     public var accessToken: String?
+    /// Returns a valid token, such as the signed-in user's JWT. It replaces `accessToken`.
+    ///
+    /// The client calls it for each new socket and before the token expires. If it throws, the client tries
+    /// again later, and requests wait until their timeout.
+    public var accessTokenProvider: (@Sendable () async throws -> String)?
     /// A PEM file with the certificate authorities to trust for `https` URLs. The default is the system's.
     public var caFile: String?
     /// The maximum number of pending requests. Further requests fail with `ClientError.tooManyRequests`.

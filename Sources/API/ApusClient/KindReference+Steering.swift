@@ -93,10 +93,11 @@ extension ApusConnection {
             guard status != .closed else { throw ClientError.closed }
             let nodes = state.withLock { $0.core.addresses }
             let node = nodes[tries % nodes.count]
+            let token = try await configuration.accessTokenProvider?() ?? configuration.accessToken
             var reply: HTTPReply?
             do throws(HTTPFailure) {
                 reply = try await dialer.send(
-                    .GET, path, to: node, token: configuration.accessToken, responseBytesMax: 256 << 20,
+                    .GET, path, to: node, token: token, responseBytesMax: 256 << 20,
                     timeout: configuration.timeout / 3)
             } catch .tls(let problem) {
                 rejections.insert(node)

@@ -209,15 +209,18 @@ package struct RoutingCore {
     }
 
     /// The socket is open.
+    /// - Parameter token: replaces the token of the settings.
     /// - Returns: false if it is not wanted any more.
-    package mutating func opened(_ link: LinkID, now: Duration, _ effects: inout [Effect]) -> Bool {
+    package mutating func opened(
+        _ link: LinkID, token: String? = nil, now: Duration, _ effects: inout [Effect]
+    ) -> Bool {
         guard links[link]?.phase == .connecting else { return false }
         links[link]?.phase = .greeting
         links[link]?.heardAt = now
         effects.append(
             .send(
                 link,
-                .hello(version: ClientWire.version, session: ledger.session, token: settings.token)))
+                .hello(version: ClientWire.version, session: ledger.session, token: token ?? settings.token)))
         return true
     }
 

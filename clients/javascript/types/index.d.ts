@@ -531,6 +531,7 @@ export interface Description<State = any> {
   attributes?: Record<string, unknown>
   run?: Run
   /** How many messages wait in each. */
+  /** Absent if the token has only the `follow` scope. */
   queues: Record<string, number>
 }
 

@@ -1,0 +1,77 @@
+import ClientProtocol
+import Synchronization
+
+/// Gets the token of one socket from the application, and renews it before it expires.
+///
+/// If a renewal fails, the node closes the socket at the expiry and the client reconnects with a new token.
+final class LinkToken: Sendable {
+    private struct State {
+        var token: String?
+        var expiry: ContinuousClock.Instant?
+        var renewal: Task<Void, Never>?
+        var isStopped = false
+    }
+
+    /// The frame ID of renewals. The IDs of requests start at 1.
+    private static let frameID: UInt64 = 0
+    /// A token is renewed at half of its remaining lifetime, but no earlier than this before it expires.
+    private static let leadMax = Duration.seconds(120)
+    private static let remainingMin = Duration.milliseconds(500)
+
+    private let provider: @Sendable () async throws -> String
+    private let send: @Sendable (ClientFrame) -> Void
+    private let state = Mutex(State())
+
+    init(
+        provider: @escaping @Sendable () async throws -> String,
+        send: @escaping @Sendable (ClientFrame) -> Void
+    ) {
+        (self.provider, self.send) = (provider, send)
+    }
+
+    var current: String? { state.withLock { $0.token } }
+
+    func load() async throws {
+        let token = try await provider()
+        state.withLock { $0.token = token }
+    }
+
+    /// Presents the current token, to which the node responds with its expiry.
+    func present() { if let current { send(.renewToken(id: Self.frameID, token: current)) } }
+
+    func received(_ frame: ServerFrame) {
+        switch frame {
+        case .welcome: present()
+        case .reply(Self.frameID, .document(let document)):
+            let bytes = document.bytes
+            let millis = try? JSONSlice.members(of: bytes.span)["expiresInMs"]?.integer(in: bytes.span)
+            state.withLock { $0.expiry = millis.map { .now + .milliseconds($0) } }
+            schedule()
+        case .error(Self.frameID, _): schedule()
+        default: break
+        }
+    }
+
+    func stop() {
+        let renewal = state.withLock { state in
+            state.isStopped = true
+            return state.renewal.take()
+        }
+        renewal?.cancel()
+    }
+
+    private func schedule() {
+        state.withLock { state in
+            guard !state.isStopped, let remaining = state.expiry.map({ $0 - .now }),
+                remaining > Self.remainingMin
+            else { return }
+            state.renewal = Task {
+                do {
+                    try await Task.sleep(for: max(remaining / 2, remaining - Self.leadMax))
+                    try await load()
+                    present()
+                } catch { schedule() }
+            }
+        }
+    }
+}
