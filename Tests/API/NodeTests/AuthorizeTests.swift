@@ -131,9 +131,13 @@ struct AuthorizeTests {
             #expect(try await lab.http("ann").send(.PUT, "/actors/diary/ann") == Array("{}".utf8))
             #expect(try await lab.refusal("bob", .PUT, "/vault/v")?.code == "locked")
             #expect(try await lab.refusal("ann", .PUT, "/vault/v") == nil)
-            for (query, code) in [("", "forbidden"), ("?kind=diary", "forbidden"), ("?kind=porch", nil)] {
+            for (query, code) in [("?kind=diary", "forbidden"), ("?kind=porch", nil)] {
                 #expect(try await lab.refusal("bob", .GET, query)?.code == code)
             }
+            // A list of all kinds omits those that decide about each actor.
+            _ = try await lab.http("bob").send(.PUT, "/actors/porch/p")
+            let list: ListDocument = try lab.http("bob").decode(from: await lab.http("bob").get("/actors"))
+            #expect(list.actors.map(\.kind) == ["porch"])
         }
     }
 

@@ -7,7 +7,8 @@ enum Features {
         IdempotencyKeys.self, Orders.self, Approvals.self,
         ChildRuns.self, Effects.self, Management.self, Backups.self, Tokens.self, Users.self, Time.self,
         Hibernation.self,
-        Expiry.self, Crashes.self, Deployments.self, Streams.self, Connections.self, StreamedCalls.self,
+        Searches.self, Expiry.self, Crashes.self, Deployments.self, Streams.self, Connections.self,
+        StreamedCalls.self,
         Traces.self,
         ActionLimits.self, RunLimits.self,
     ]

@@ -41,6 +41,6 @@ public struct FuzzTarget: Sendable {
         .consensusSeal, .controlRequest, .controlReply, .formatStatus,
         .meshStream, .meshHandshake, .membershipFile, .peersFile, .tokenBook, .joinDetails,
         .joinExchange, .gossipMessage, .peerCall, .peerAnswer, .mailFrame, .databaseChange, .valueEdit,
-        .stagingMarker, .retentionItem,
+        .stagingMarker, .retentionItem, .attributeRecord, .searchQuery, .searchResult,
     ]
 }

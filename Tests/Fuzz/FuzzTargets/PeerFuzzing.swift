@@ -45,7 +45,9 @@ extension FuzzTarget {
         var request = ActorRequest(target: actor, operation: .http(raw))
         request.context = RequestContext(name: "ann")
         let streamed = PeerCall(id: 300, body: .request(request), stream: StreamStart(position: "7"))
-        return (bodies + [.credit(9)]).map { PeerCall(id: 300, body: $0).encoded() } + [streamed.encoded()]
+        return (bodies + [.credit(9), .search(ActorSearch(ActorFilter(statuses: ["failed"])))]).map {
+            PeerCall(id: 300, body: $0).encoded()
+        } + [streamed.encoded()]
     }()
 
     private static let answers: [[UInt8]] = {

@@ -21,6 +21,11 @@ struct FuzzTests {
     /// The files that read bytes, and a target that runs their code.
     static let files = [
         "ByteCoding/ByteReader": "TurnBody",
+        "ByteCoding/Records/AttributeRecord": "AttributeRecord",
+        "ByteCoding/Records/AttributeValue": "AttributeRecord",
+        "ClientProtocol/Search/ActorSearch": "PeerCall",
+        "ClientProtocol/Search/SearchResult": "SearchResult",
+        "WorkflowCore/Run/RunDiagnosis": "RunRecord",
         "ByteCoding/Records/JournalRecord": "JournalRecord",
         "ByteCoding/Records/JournalRecord+Header": "JournalRecord",
         "ReplicationCore/ReplicationFrame": "ReplicationFrame",

@@ -82,6 +82,8 @@ struct AccessMatrixTests {
         ("POST", "/actors/counter/a/cancel", "{}", ["cancel", "operate"]),
         ("POST", "/actors/counter/a/actions/apus:cancel", "{}", ["cancel", "operate"]),
         ("POST", "/actors?command=cancel&kind=counter", "{}", ["operate"]),
+        ("GET", "/actors/count", nil, ["read", "operate"]),
+        ("GET", "/actors/attributes", nil, ["read", "operate"]),
         ("GET", "/api/openapi.json", nil, anyScope), ("GET", "/connect", nil, []),
         ("POST", "/backup/end", nil, ["cluster"]),
         ("GET", "/status", nil, anyScope),

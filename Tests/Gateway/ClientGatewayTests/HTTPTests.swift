@@ -20,7 +20,7 @@ import Testing
             let history = try await http.ask("GET", "/actors/counter/a/history")
             #expect(history.body == #"{"entries":[]}"#)
             let listed = try await http.ask("GET", "/actors?kind=counter&limit=5")
-            #expect(listed.body == #"{"actors":["counter/a"]}"#)
+            #expect(listed.body == #"{"actors":[{"kind":"counter","key":["a"]}],"more":false}"#)
             let destroyed = try await http.ask("DELETE", "/actors/counter/a")
             #expect(destroyed.status == 200)
             let gone = try await http.ask("GET", "/actors/counter/a")

@@ -2,6 +2,7 @@ import AccessCore
 import ActorDatabase
 import ApusClient
 import ApusIdentifiers
+import ClientGateway
 import ClientProtocol
 import ConnectionCore
 import MailboxCore
@@ -13,7 +14,7 @@ import Testing
 
 @testable import ActorHost
 @testable import Apus
-@testable import ClientGateway
+@testable import ByteCoding
 @testable import WorkflowCore
 
 @Suite("The limits page shows the values in the code")
@@ -164,7 +165,10 @@ struct LimitPageTests {
             Limit(
                 "Retention of an idempotency key", .microseconds(DeduplicationCore.retentionMicros)
             ),
-            Limit("Actors in one page of a list", HTTPRoute.listMax),
+            Limit("Actors in one page of a list", ActorSearch.limitMax),
+            Limit("Search attributes per kind", AttributeSchema.countMax),
+            Limit("Indexed part of a string attribute", bytes: AttributeValue.stringBytesMax),
+            Limit("Groups of one count on a node", ActorSearch.groupsMax),
             Limit("Idle time of an HTTP connection", gateway.deadlines.keepAlive),
             Limit("WebSocket message", bytes: gateway.session.messageBytesMax),
             Limit("Requests in progress per WebSocket", gateway.session.inFlightMax),

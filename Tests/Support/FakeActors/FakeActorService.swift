@@ -259,7 +259,13 @@ public final class FakeActorService: ActorService {
         if let kind, kind != "counter" { throw .kindNotFound(kind, known: kinds) }
         let addresses = state.withLock { $0.counters.keys.sorted() }
         let page = addresses.filter { address in after.map { $0 < address } ?? true }.prefix(limit)
-        return Payload("{\"actors\":[\(page.map { "\"\($0)\"" }.joined(separator: ","))]}")
+        var list = ActorPage()
+        list.actors = page.map { address in
+            var json = JSONText()
+            json.object { $0.address(address) }
+            return (address, Payload(json.bytes))
+        }
+        return list.document
     }
 }
 

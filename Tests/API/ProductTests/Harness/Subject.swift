@@ -52,6 +52,11 @@ struct Subject: DurableActor {
         let note = Event<Int>()
     }
 
+    struct SearchAttributes: Declarations {
+        let tags = SearchAttribute { $0.lists[Searches.name] ?? [] }
+        let tagCount = SearchAttribute { $0.lists[Searches.name]?.count ?? 0 }
+    }
+
     let services: ServiceClient
     /// Release 2 adds an operation in the middle of the workers' loop.
     let release: Int

@@ -1,0 +1,100 @@
+import Apus
+import ApusClient
+import ApusTesting
+import Foundation
+import Testing
+
+private struct Outage: Error {}
+
+private struct Job: DurableActor {
+    struct Queues: Declarations { let stops = Queue<Int>() }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let stop = Branch<Self, Int>("stop") { try await $0.next("button", from: \.stops).body }
+        switch workflow.key.parts[0] {
+        case "retries":
+            try await workflow.step("send", retry: RetryPolicy(retries: nil, cap: .minutes(1))) {
+                throw Outage()
+            }
+        case "race":
+            let work = Branch<Self, Int>("work") {
+                try await $0.step("try", retry: .never) { () -> Int in throw Outage() }
+            }
+            let timer = Branch<Self, Int>("timer") {
+                try await $0.sleep("deadline", for: .days(30))
+                return 0
+            }
+            _ = try await workflow.race("first", stop, work, timer)
+        case "stoppable":
+            let policy = RetryPolicy(retries: nil, initial: .hours(1), cap: .hours(1))
+            let work = Branch<Self, Int>("work") {
+                try await $0.step("try", retry: policy) { () -> Int in throw Outage() }
+            }
+            _ = try await workflow.race("first", stop, work)
+        case "parent":
+            try await workflow.start("start", \Jobs.job, "child")
+            try await workflow.awaitRun("join", \Jobs.job, "child")
+        default: _ = try await workflow.next("wait", from: \.stops)
+        }
+    }
+}
+
+private struct Jobs: Registry { let job = Job() }
+
+@Suite("Explanations and ages of runs", .timeLimit(.minutes(3))) struct RunDiagnosisTests {
+    private func started(_ key: String) async throws -> TestNode<Jobs> {
+        let node = try await TestNode(Jobs())
+        try await node.client.job(key).create()
+        try await node.settle()
+        return node
+    }
+
+    @Test("A step that keeps failing is as old as its first attempt")
+    func retryAge() async throws {
+        let node = try await started("retries")
+        try await node.advance(by: .minutes(10))
+        let old = ActorFilter(statuses: ["retrying"], step: "send", error: "outage", older: .minutes(9))
+        #expect(try await node.client.job.count(old) == 1)
+        #expect(try await node.client.job.count(ActorFilter(older: .minutes(11))) == 0)
+    }
+
+    @Test("An explanation names every wait and every failed branch, also after hibernation")
+    func race() async throws {
+        let node = try await started("race")
+        for _ in 0..<2 {
+            let run = try await node.client.job("race").snapshot().run
+            let explanation = try #require(run?.explanation)
+            for part in ["first/stop/button", "first/timer/deadline", "failed: \"first/work\"", "Outage"] {
+                #expect(explanation.contains(part), "\(explanation)")
+            }
+            #expect(try await node.client.job.count(ActorFilter(error: "Outage")) == 1)
+            try await node.advance(by: .hours(1))
+        }
+    }
+
+    @Test("A branch that waits does not hide a branch that retries")
+    func retryBesideAWait() async throws {
+        let node = try await started("stoppable")
+        let run = try await node.client.job("stoppable").snapshot().run
+        #expect(run?.status == "retrying" && run?.step == "try" && run?.error?.type == "Outage")
+    }
+
+    @Test("A resumed run that awaits another run is waiting", arguments: [false, true])
+    func resumed(hibernates: Bool) async throws {
+        let node = try await started("parent")
+        let parent = node.client.job("parent")
+        try await parent.steer(.pause(reason: ""))
+        if hibernates { try await node.advance(by: .hours(1)) }
+        try await parent.steer(.resume)
+        for _ in 0..<2 {
+            try await node.settle()
+            let run = try await parent.snapshot().run
+            #expect(run?.status == "waiting" && run?.step == "join", "\(run?.explanation ?? "")")
+            #expect(try await node.client.job.count(ActorFilter(statuses: ["waiting"])) == 2)
+            try await node.advance(by: .hours(1))
+        }
+        var children = ActorFilter()
+        children.parent = "job/parent"
+        #expect(try await node.client.job.list(children).actors.map(\.key.description) == ["child"])
+    }
+}

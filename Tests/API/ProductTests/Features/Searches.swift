@@ -1,0 +1,47 @@
+import Apus
+import OperatorCommands
+
+/// Search must agree with the description of an actor after every operation of any feature.
+struct Searches: Feature {
+    enum Operation: Codable { case tag(Int) }
+
+    /// Searching needs the current format version, so an actor is checked from its first tag on.
+    private var isChecked = false
+
+    static func randomOperation(_ dice: inout Dice) -> Operation { .tag(dice.id()) }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        if try await actor.call(Self.self, operation) { isChecked = true }
+    }
+
+    func handle(_ event: ActorEvent, _ actor: TestActor) {}
+
+    func check(_ actor: TestActor) async throws {
+        guard isChecked else { return }
+        var query = "/actors?fields=key&kind=subject&prefix=\(actor.key)"
+        if let status = actor.status { query += "&status=\(status)" }
+        // A restored actor has no attributes until it is released.
+        if actor.exists, !actor.isParked {
+            let tags = actor.list(Self.name)
+            query += "&attr.tagCount=\(tags.count)&attr.tags=\(tags.last.map(String.init) ?? "")"
+        }
+        let page = try await actor.world.get(query)
+        try verify(
+            page.body["actors"]?.array?.count == (actor.exists ? 1 : 0), "a search finds an actor as it is",
+            "\(query): \(page); \(actor.runSummary)")
+
+        let counts = try await actor.world.get("/actors/count?kind=subject&group=status")
+        let counted = counts.body["groups"]?.array?.flatMap {
+            repeatElement($0["values"]?["status"]?.string ?? "", count: $0["count"]?.integer ?? 0)
+        }
+        let statuses = ActorKeys.all.compactMap { actor.world.actor($0).status }
+        try verify(
+            counted?.sorted() == statuses.sorted(), "counts by status are exact",
+            "\(counts), expected \(statuses)")
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        if case .tag(let id) = operation { turn.append(id, to: name) }
+    }
+}
