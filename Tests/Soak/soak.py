@@ -37,6 +37,7 @@ PATIENCE_SECONDS = 180
 OUTCOMES = ["completed"] * 7 + ["failed", "cancelled", "waiting"]
 # Prime numbers, so that each selection includes all outcomes.
 KEPT_EVERY, VERIFIED_EVERY, ARCHIVE_EVERY = 499, 7, 41
+JOURNAL_LOG_BYTES = 18 * MIB
 # A level may exceed the previous one by this factor plus a constant.
 GROWTH_FACTOR = 1.1
 DISK_SLACK, MEMORY_SLACK = 4 * MIB, 8 * MIB
@@ -122,8 +123,9 @@ class Node:
         total = 0
         for path in self.directory.rglob("*"):
             with suppress(FileNotFoundError):
-                # The audit log records each cancellation, and has a size limit of its own.
-                total += 0 if path.name.startswith("audit") else path.stat().st_size
+                size = path.stat().st_size
+                # The journal's write-ahead log takes minutes to reach its fixed size, so it counts as full.
+                total += max(size, JOURNAL_LOG_BYTES) if path.name == "journal.db-wal" else size
         return total
 
     def memory_bytes(self) -> int:
