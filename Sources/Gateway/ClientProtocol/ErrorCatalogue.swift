@@ -211,9 +211,9 @@ extension ActorError.Code {
     public static let nodeOverloaded = Self(
         "node.overloaded", 429, retry: .after(seconds: 1),
         "Retry with backoff. If the error persists, check the metrics and add capacity.")
-    /// The node's free disk space is below its reserve, and the request would add data. Nothing was changed.
-    public static let nodeLowOnDisk = Self(
-        "node.low_on_disk", 507, retry: .later,
+    /// The request would add data, and a node that stores the actor is low on disk space.
+    public static let diskLow = Self(
+        "disk.low", 507, retry: .later,
         "Delete actors with `apus actors delete`, or add disk space. Then retry.")
     /// The node is shutting down.
     public static let nodeStopping = Self(
@@ -340,7 +340,7 @@ extension ActorError.Code {
         upgradeRequired, versionNotSupported, sessionExpired, tooManySubscriptions, tooManyWaiting,
         unauthenticated, forbidden, rateLimited, unknownAccessToken, authenticationDisabled,
         tokensUnsupported, tooManyTokens, tokenChangeRefused, nodeOverloaded, nodeStopping, nodeStarting,
-        nodeCatchingUp, tlsFailed,
+        nodeCatchingUp, diskLow, tlsFailed,
         notMember, notOwner, actorMoved, nodeUnavailable, nodeCutOff, nodeStandstill, backupBusy,
         clusterUnavailable, upgradePending, invalidClusterCommand, clusterCommandRefused,
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,

@@ -30,7 +30,7 @@ struct DiskUseTests {
         func sql(_ document: String) -> ActorRequest.Operation {
             .database(DatabaseRequest(.query, Payload(Array(document.utf8))))
         }
-        let rejection = "node.low_on_disk"
+        let rejection = "disk.low"
         #expect(try await perform(Self.add, as: .key("first")) == "1")
         node.store.setLowOnDisk(true)
         #expect(try await perform(Self.add, as: .key("second")) == rejection)

@@ -8,7 +8,7 @@ struct ErrorPageTests {
     private static let sections = [
         "actors": ["actor", "internal"], "queues": ["queue", "event", "stream", "outbox", "message"],
         "schedules": ["schedule"], "databases": ["database"], "requests": ["request", "session"],
-        "access": ["access"], "nodes": ["node", "backup"], "clusters": ["cluster"],
+        "access": ["access"], "nodes": ["node", "disk", "backup"], "clusters": ["cluster"],
     ]
 
     /// The constants of the catalogue with their comments, by the name of their code.

@@ -47,7 +47,7 @@ extension ActorRequest.Operation {
 
 extension ActorError {
     static let lowOnDisk = ActorError(
-        .nodeLowOnDisk,
+        .diskLow,
         """
         new data is rejected because a node that stores this actor is low on disk space; delete actors \
         with `apus actors delete`, or add disk space
