@@ -135,6 +135,7 @@ struct BenchRegistry: Registry {
     let tenSteps = TenSteps(), sequential = Sequential(), longHistory = LongHistory(), sleeper = Sleeper()
     let tally = Tally(), threeSteps = ThreeSteps(), blob = Blob(), notes = Notes()
     let limited = Limited(), slowCaller = SlowCaller()
+    let purchase = Purchase(), indexed = Indexed(), unindexed = Unindexed()
     let assistant = Assistant(), hall = Hall()
     let adder = Adder(), chat = Chat(), alarm = Alarm(), archive = Archive(), narrator = Narrator()
 }

@@ -1,0 +1,162 @@
+import Apus
+import ApusClient
+import ApusIdentifiers
+import ClientProtocol
+import Foundation
+import Synchronization
+
+/// An order with two search attributes. One run in a hundred fails.
+struct Purchase: DurableActor {
+    struct Rejected: Error {}
+    struct State: DurableState { var number = 0 }
+    struct Actions: Declarations { let touch = Action<NoInput, NoOutput> { $0.state.number += 1 } }
+    struct SearchAttributes: Declarations {
+        let customer = SearchAttribute { "customer-\($0.number % 5_000)" }
+        let total = SearchAttribute { $0.number &* 7_919 % 100_000 }
+    }
+
+    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) {
+        turn.state.number = Int(turn.key.parts[0]) ?? 0
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        guard workflow.key.parts[0].hasSuffix("07") else { return }
+        try await workflow.step("charge", retry: .never) { throw Rejected() }
+    }
+}
+
+/// Two kinds that differ only in one attribute.
+struct Unindexed: DurableActor {
+    struct State: DurableState { var number = 0 }
+    struct Actions: Declarations { let touch = Action<NoInput, NoOutput> { $0.state.number += 1 } }
+}
+
+struct Indexed: DurableActor {
+    struct State: DurableState { var number = 0 }
+    struct Actions: Declarations { let touch = Action<NoInput, NoOutput> { $0.state.number += 1 } }
+    struct SearchAttributes: Declarations { let number = SearchAttribute { $0.number } }
+}
+
+extension Sections {
+    /// Pages, counts and metrics among many hibernated actors.
+    @Sendable static func search() async throws -> [Figure] {
+        let bench = try await BenchNode(idle: .milliseconds(1))
+        defer { bench.remove() }
+        let count = Bench.setting("BENCH_SEARCHED") ?? 1_000_000
+        for start in stride(from: 0, to: count, by: 10_000) {
+            try await bench.performAll(
+                "purchase", start..<min(count, start + 10_000), .getOrCreate(input: nil))
+        }
+        try await bench.allAsleep()
+        let client = try Client(BenchRegistry.self, node: "http://127.0.0.1:\(bench.node.port)")
+        let (purchases, failed) = (client.purchase, ActorFilter(statuses: ["failed"]))
+        let customer = ActorFilter(attributes: [AttributeCondition("customer", "customer-42")])
+        let searches: [(name: String, perform: () async throws -> Void)] = [
+            ("page by attribute", { _ = try await purchases.list(customer) }),
+            ("page by status", { _ = try await purchases.list(failed) }),
+            (
+                "page by status, newest first",
+                { _ = try await purchases.list(failed, sort: .init(.since, descending: true)) }
+            ),
+            ("page sorted by attribute", { _ = try await purchases.list(sort: .init(.attribute("total"))) }),
+            ("counts by status", { _ = try await purchases.count(by: [.status]) }),
+        ]
+        var figures: [Figure] = []
+        for (name, perform) in searches {
+            let millis = try await medianMillis(perform)
+            figures.append(
+                Figure("\(count) actors: \(name), p50", millis, "ms", wanted: ("<= 50 ms", millis <= 50)))
+        }
+        let groups = try await medianMillis {
+            _ = try await purchases.count(failed, by: [.step, .errorType])
+        }
+        figures.append(Figure("  1% failed runs by step and error, p50", groups, "ms"))
+        figures.append(try await metricsCost(bench, count: count))
+        // An idle node closes its state stores after five seconds.
+        try await Task.sleep(for: .seconds(7))
+        let cold = try await ContinuousClock().measure { _ = try await purchases.list(customer) }
+        figures.append(Figure("  page by attribute on an idle node", cold.inSeconds * 1e3, "ms"))
+        await client.close()
+        try await bench.stop()
+        return figures
+    }
+
+    /// The processor time of all threads that an attribute adds to a turn which changes it.
+    @Sendable static func attributes() async throws -> [Figure] {
+        let (actors, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 200)
+        var micros: [Double] = []
+        for kind in ["unindexed", "indexed"] {
+            let bench = try await BenchNode()
+            defer { bench.remove() }
+            try await bench.performAll(kind, 0..<actors, .action("touch", input: .null))
+            // Each measurement includes the time to apply its records, and no earlier ones.
+            try await Task.sleep(for: .seconds(1.5))
+            let began = processorSeconds
+            for _ in 0..<rounds {
+                try await bench.performAll(kind, 0..<actors, .action("touch", input: .null))
+            }
+            try await Task.sleep(for: .seconds(1.5))
+            micros.append((processorSeconds - began) * 1e6 / Double(actors * rounds))
+            try await bench.stop()
+        }
+        let added = micros[1] - micros[0]
+        return [
+            Figure(
+                "CPU that an attribute adds to a turn", added, "us",
+                beside: (micros[0], "the turn without it"),
+                wanted: ("<= 10 us", added <= 10))
+        ]
+    }
+
+    /// Every partition changes between two scrapes, so that no cached figure is used.
+    private static func metricsCost(_ bench: BenchNode, count: Int) async throws -> Figure {
+        var millis: [Double] = []
+        for _ in 0..<3 {
+            try await bench.performAll("purchase", 0..<min(count, 3_000), .action("touch", input: .null))
+            try await bench.allAsleep()
+            try await Task.sleep(for: .seconds(1))
+            let began = processorSeconds
+            _ = await bench.node.host.figures()
+            millis.append((processorSeconds - began) * 1e3)
+        }
+        return Figure(
+            "  CPU for /metrics, p50", millis.median, "ms", wanted: ("<= 20 ms", millis.median <= 20))
+    }
+
+    private static func medianMillis(_ body: () async throws -> Void) async throws -> Double {
+        var millis: [Double] = []
+        for _ in 0..<9 {
+            millis.append(try await ContinuousClock().measure { try await body() }.inSeconds * 1e3)
+        }
+        return millis.median
+    }
+
+    private static var processorSeconds: Double {
+        var time = timespec()
+        clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)
+        return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
+    }
+}
+
+extension BenchNode {
+    /// Sends one request to each of the actors whose keys are the numbers, and waits for all responses.
+    fileprivate func performAll(
+        _ kind: String, _ numbers: Range<Int>, _ operation: ActorRequest.Operation
+    ) async throws {
+        let targets = try numbers.map { try Self.address(kind, "\($0)") }
+        let progress = Mutex<(left: Int, failure: ActorError?)>((targets.count, nil))
+        await withUnsafeContinuation { (continuation: UnsafeContinuation<Void, Never>) in
+            for target in targets {
+                node.host.submit(ActorRequest(target: target, operation: operation)) { result in
+                    let isLast = progress.withLock { progress in
+                        if case .failure(let error) = result { progress.failure = error }
+                        progress.left -= 1
+                        return progress.left == 0
+                    }
+                    if isLast { continuation.resume() }
+                }
+            }
+        }
+        if let failure = progress.withLock({ $0.failure }) { throw failure }
+    }
+}
