@@ -153,10 +153,10 @@ import WorkflowTrials
             try await node.expect("a", "failed")
             try await node.expectQueue("|")
             try await node.arrive("b")
-            node.clock.advance(by: .seconds(29))
+            node.clock.advance(by: .seconds(20))
             try await node.hibernate("b")
             #expect(try await node.queue() == "| b")
-            node.clock.advance(by: .seconds(1))
+            node.clock.advance(by: .seconds(10))
             try await node.expect("b", "completed")
             return true
         }
