@@ -8,7 +8,10 @@ extension Turn where Definition: ChatAgent {
     private static var unfinishedMax: Int { 100 }
     /// Generated IDs ascend, so that each is appended to the index instead of moving other entries.
     private static var nextID: SQL {
-        "SELECT printf('%08x', coalesce(max(number), 0) + 1) || lower(hex(randomblob(4))) FROM agent_exchanges"
+        """
+        SELECT printf('%08x', coalesce(max(number), 0) + 1) || lower(hex(randomblob(4)))
+        FROM agent_exchanges
+        """
     }
 
     /// Adds a prompt to the chat, and returns its ID.
