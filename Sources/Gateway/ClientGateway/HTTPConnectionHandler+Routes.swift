@@ -89,9 +89,9 @@ extension HTTPConnectionHandler {
         }
     }
 
-    /// - Parameter scope: what the client must be allowed, for all actors of a kind.
+    /// - Parameter scope: what the client must be allowed, for all actors.
     func fetch(
-        needing scope: AccessScopes = [], of kind: String? = nil,
+        needing scope: AccessScopes = [],
         _ body: @escaping @Sendable (any ActorService) async throws(ActorError) -> Payload
     ) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
@@ -99,9 +99,7 @@ extension HTTPConnectionHandler {
         Task { [inbox, service = gateway.service, access = gateway.access, pass = exchange.pass] in
             let result: Result<Payload, ActorError>
             do throws(ActorError) {
-                if !scope.isEmpty {
-                    try access.admit(pass, for: scope, kind: kind)
-                }
+                if !scope.isEmpty { try access.admit(pass, for: scope) }
                 result = .success(try await body(service))
             } catch { result = .failure(error) }
             inbox.post(.document(result), to: receiver)

@@ -54,6 +54,7 @@ struct AttributeBackfill {
                 return logger.error(
                     "cannot index the attributes in partition \(partition.rawValue): \(error)")
             } catch {
+                if Task.isCancelled { break }
                 // The next owner continues. If the partition stays, it is queued again when it is served.
                 let shard = shards[Int(partition.rawValue) % shards.count]
                 guard await shard.executor.run({ shard.partitions[partition]?.isServing == true }) else {

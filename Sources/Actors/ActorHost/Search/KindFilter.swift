@@ -170,8 +170,8 @@ extension IndexRange {
 extension ActorKey {
     fileprivate func hasPrefix(_ prefix: [UInt8]) -> Bool {
         let bytes = KeyCoding.encode(self)
-        // After a zero byte, 0xFF marks a zero within a part instead of the part's end.
-        return bytes.starts(with: prefix) && bytes.dropFirst(prefix.count).first != 0xFF
+        // The prefix `a/` needs a second part. After a zero byte, 0xFF marks a zero within a part instead.
+        return bytes.starts(with: prefix) && (bytes.dropFirst(prefix.count).first ?? 0xFF) != 0xFF
     }
 }
 

@@ -52,6 +52,7 @@ extension GatewayContext {
             }
             json.member("more") { $0.raw("\(page.hasMore)") }
             if let next = page.next { json.member("next") { $0.string(next.description) } }
+            if page.unindexed > 0 { json.member("unindexed") { $0.raw("\(page.unindexed)") } }
         }
         return Payload(json.bytes)
     }

@@ -236,6 +236,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
                 #expect(try await keys(query, tenant) == ["org-1/i"], "\(query)")
             }
             #expect(try await keys("prefix=org-10", tenant).isEmpty)
+            #expect(try await keys("prefix=org-1/i/", node).isEmpty)
             #expect(try JSONValue(await tenant.get("/actors/count?group=kind"))["count"]?.integer == 1)
             #expect(try await rejection("/actors?kind=payment", tenant)?.code == "forbidden")
             #expect(try JSONValue(await tenant.get("/actors/attributes"))["kinds"]?["payment"] == nil)
