@@ -19,6 +19,7 @@ let jwtKit: Target.Dependency = .product(
     name: "JWTKit", package: "jwt-kit", condition: .when(traits: ["JWT"]))
 let metrics: Target.Dependency = .product(name: "CoreMetrics", package: "swift-metrics")
 let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
+let crypto: Target.Dependency = .product(name: "Crypto", package: "swift-crypto")
 let nioSSL: Target.Dependency = .product(name: "NIOSSL", package: "swift-nio-ssl")
 
 /// A dependency that only builds with the `TLS` trait.
@@ -333,7 +334,7 @@ let package = Package(
         program(
             "OperatorCommands", in: "Tools",
             [
-                "ApusClient", "ApusClientTLS",
+                "ApusClient", "ApusClientTLS", "ApusHTTP", crypto,
                 "HTTPRequests", "ClientProtocol", "SQLValues", "SQLiteDriver", "PartitionStore",
                 "DurableFiles", "WorkflowCore", "AccessCore", "DeclaredTypes", arguments,
             ] + nio),
@@ -402,6 +403,7 @@ let package = Package(
         supportingProgram("apus-proxy", ["FaultProxy"]),
 
         support("TestAids", []),
+        support("TestCertificates", ["CApusOpenSSL"]),
         support("RecordedTraces", [tracing]),
         support("CuttingProxy", nio),
 
@@ -497,7 +499,7 @@ let package = Package(
             of: "ApusHTTP", in: "API",
             [
                 "Apus", "ActorHost", "AnnouncedPrograms", "ClientGateway", "ClientProtocol", "CApusOpenSSL",
-                "FakeActors", "OutsideWorldServer", "SessionCore", "GatewayTLS",
+                "FakeActors", "OutsideWorldServer", "SessionCore", "GatewayTLS", "TestCertificates",
                 "WorkflowTrials", "ApusEventStream", "StubHTTPServer", logging,
             ] + nio),
         tests(
@@ -528,6 +530,7 @@ let package = Package(
         tests(
             "ProductTests", in: "API",
             [
+                "GatewayTLS", "PythonPrograms", "TestCertificates",
                 jwtKit,
                 "RecordedTraces", "StubHTTPServer", "ApusHTTP", "JWTAuthentication",
                 "ApusAgents",
@@ -553,7 +556,7 @@ let package = Package(
             [
                 "NodeAssembly", "Apus", "ApusClient", "ClientProtocol", "OperatorCommands", "ActorHost",
                 "PartitionStore", "AccessCore", "ClientGateway", "ClusterMembership", "ConsensusCore",
-                "ConsensusStore", "PlacementCore", "SQLiteDriver", logging, arguments,
+                "ConsensusStore", "PlacementCore", "SQLiteDriver", "PythonPrograms", logging, arguments,
             ]),
         tests("OutsideWorldTests", in: "Tools", ["OutsideWorldServer"]),
         // Runs the programs themselves, so they are built with it.
@@ -564,7 +567,7 @@ let package = Package(
                 "Announced", "OutsideWorld", "ApusCommand", "RogueNode", "RogueActors", "ReleasedProgram",
                 "FaultProxy", "Linearizability", "ClusterMembership", "MeshTransport", "MeshProtocol",
                 "PartitionStore", "PlacementCore", "ApusClient", "ClientProtocol", "LoadVerifier",
-                "OperatorCommands", "TestAids", "SteeredShop", "SecondReleasedProgram",
+                "OperatorCommands", "TestAids", "SteeredShop", "SecondReleasedProgram", "TestCertificates",
             ] + nio),
 
         // Tests of the tests, and of the house

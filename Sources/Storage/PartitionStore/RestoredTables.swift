@@ -38,16 +38,20 @@ package struct RestoredTables {
         }
     }
 
-    /// Lays tables beside an empty directory.
-    /// - Parameters:
-    ///   - tables: the file of each partition that has one; they are copied.
-    ///   - accessTokens: the contents of the access token file.
-    package func prepare(
-        _ origin: Origin, _ tables: [PartitionID: String], accessTokens: [UInt8]? = nil
-    ) throws(StoreError) {
+    /// Creates a temporary directory inside the data directory, unless the data directory is in use.
+    package func makeDownloadDirectory() throws(StoreError) -> String {
         try DurableFile.createDirectory(data)
         let lock = try DirectoryLock(directory: data)
         defer { lock.release() }
+        try requireEmpty()
+        let path = data + "/restore.download"
+        // An interrupted restore may have left files.
+        try? FileManager.default.removeItem(atPath: path)
+        try DurableFile.createDirectory(path, syncName: false)
+        return path
+    }
+
+    private func requireEmpty() throws(StoreError) {
         let identity = try PartitionStore.storedIdentity(in: data)
         let isUsed = try PartitionStore.holdsRecords(in: data)
         // What an interrupted attempt has made of another backup may go.
@@ -55,11 +59,31 @@ package struct RestoredTables {
         guard identity == nil && !isUsed || isAttempt && DurableFile.exists(ringPath) else {
             throw .configuration("\(data) is not empty: restore a backup into an empty directory")
         }
+    }
+
+    /// Lays tables beside an empty directory.
+    /// - Parameters:
+    ///   - tables: the file of each partition that has one; they are copied.
+    ///   - accessTokens: the contents of the access token file.
+    ///   - moving: Whether to move the files instead of copying them.
+    package func prepare(
+        _ origin: Origin, _ tables: [PartitionID: String], accessTokens: [UInt8]? = nil, moving: Bool = false
+    ) throws(StoreError) {
+        try DurableFile.createDirectory(data)
+        let lock = try DirectoryLock(directory: data)
+        defer { lock.release() }
+        try requireEmpty()
         try remove()
         try DurableFile.createDirectory(folder)
         for (partition, source) in tables.sorted(by: { $0.key < $1.key }) {
             let path = folder + "/" + PartitionTables.name(of: partition) + ".db"
-            do { try FileManager.default.copyItem(atPath: source, toPath: path) } catch {
+            do {
+                if moving {
+                    try FileManager.default.moveItem(atPath: source, toPath: path)
+                } else {
+                    try FileManager.default.copyItem(atPath: source, toPath: path)
+                }
+            } catch {
                 throw .io(operation: "copying", path: source, reason: error.localizedDescription)
             }
             try Self.beginAnew(path)

@@ -5,6 +5,7 @@ import NIOHTTP1
 import NIOHTTP2
 import NIOPosix
 import NIOSSL
+import TestCertificates
 import Testing
 
 @testable import ApusHTTP
@@ -24,7 +25,7 @@ private final class NoContent: ChannelInboundHandler {
 struct CertificateTests {
     /// Returns whether two requests to `localhost` succeed.
     private func isAccepted(
-        _ identity: Identity, over protocolName: String, environment: [String: String]
+        _ identity: TestCertificate, over protocolName: String, environment: [String: String]
     ) async throws -> Bool {
         var tls = TLSConfiguration.makeServerConfiguration(
             certificateChain: try NIOSSLCertificate.fromPEMFile(identity.file).map { .certificate($0) },
@@ -67,7 +68,7 @@ struct CertificateTests {
             "DNS:other.test,IP:127.0.0.1": false, "DNS:other.test": false,
         ]
         for (names, expected) in cases {
-            let identity = try Identity(names: names)
+            let identity = try TestCertificate(names: names)
             defer { identity.end() }
             let environment = ["SSL_CERT_FILE": identity.file]
             let result = try await isAccepted(identity, over: protocolName, environment: environment)
@@ -84,7 +85,7 @@ struct CertificateTests {
 
     @Test("SSL_CERT_DIR adds authorities, and its missing directories are ignored")
     func directory() async throws {
-        let identity = try Identity(names: "DNS:localhost")
+        let identity = try TestCertificate(names: "DNS:localhost")
         let directory = identity.file + ".d"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         defer {

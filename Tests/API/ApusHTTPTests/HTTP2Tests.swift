@@ -3,6 +3,7 @@ import NIOHPACK
 import NIOHTTP2
 import NIOPosix
 import NIOSSL
+import TestCertificates
 import Testing
 
 @testable import ApusHTTP
@@ -11,7 +12,7 @@ import Testing
 struct HTTP2Tests {
     @Test("More requests than one connection allows run concurrently")
     func manyStreams() async throws {
-        let identity = try Identity()
+        let identity = try TestCertificate()
         defer { identity.end() }
         var tls = TLSConfiguration.makeServerConfiguration(
             certificateChain: try NIOSSLCertificate.fromPEMFile(identity.file).map { .certificate($0) },

@@ -7,6 +7,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import SessionCore
+import TestCertificates
 import Testing
 
 @testable import ApusHTTP
@@ -19,7 +20,7 @@ struct SecureListenerTests {
         return logger
     }
 
-    private func isServed(_ port: Int, trusting identity: Identity) async throws -> Bool {
+    private func isServed(_ port: Int, trusting identity: TestCertificate) async throws -> Bool {
         let servers = HTTPTransport(environment: ["SSL_CERT_FILE": identity.file])
         do {
             let url = "https://127.0.0.1:\(port)/actors/counter/a/actions/echo"
@@ -31,14 +32,14 @@ struct SecureListenerTests {
 
     @Test("Clients are served; a renewed certificate is shown, and files that are none change nothing")
     func renewal() async throws {
-        let (first, second) = (try Identity(), try Identity())
+        let (first, second) = (try TestCertificate(), try TestCertificate())
         defer { for identity in [first, second] { identity.end() } }
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent(
             "apus-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(at: folder) }
         let (chain, key) = (folder.path + "/chain.pem", folder.path + "/key.pem")
-        func put(_ identity: Identity) throws {
+        func put(_ identity: TestCertificate) throws {
             for (from, to) in [(identity.file, chain), (identity.keyFile, key)] {
                 try Data(contentsOf: URL(fileURLWithPath: from)).write(
                     to: URL(fileURLWithPath: to), options: .atomic)
@@ -73,7 +74,7 @@ struct SecureListenerTests {
 
     @Test("A connection that does not get on with its handshake is closed, however busy it looks")
     func slowHandshake() async throws {
-        let identity = try Identity()
+        let identity = try TestCertificate()
         defer { identity.end() }
         var configuration = GatewayConfiguration()
         configuration.deadlines.handshake = .milliseconds(300)
@@ -109,7 +110,7 @@ struct SecureListenerTests {
 
     @Test("Files that cannot be used are named")
     func unusable() throws {
-        let (one, other) = (try Identity(), try Identity())
+        let (one, other) = (try TestCertificate(), try TestCertificate())
         let foreign = one.keyFile + ".ed448"
         try otherKey(in: foreign)
         defer {

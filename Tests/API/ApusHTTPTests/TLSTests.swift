@@ -1,49 +1,12 @@
-import CApusOpenSSL
 import Foundation
 import GatewayTLS
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import TestCertificates
 import Testing
 
 @testable import ApusHTTP
-
-/// A certificate of its own authority, valid for 127.0.0.1 only unless other names are given.
-struct Identity {
-    let file: String
-    let keyFile: String
-
-    init(names: String = "IP:127.0.0.1") throws {
-        let key = try #require(apus_generate_ed25519())
-        let certificate = try #require(X509_new())
-        defer {
-            EVP_PKEY_free(key)
-            X509_free(certificate)
-        }
-        X509_set_version(certificate, 2)
-        ASN1_INTEGER_set(X509_get_serialNumber(certificate), 1)
-        X509_gmtime_adj(X509_getm_notBefore(certificate), -60)
-        X509_gmtime_adj(X509_getm_notAfter(certificate), 3_600)
-        X509_set_pubkey(certificate, key)
-        let name = X509_get_subject_name(certificate)
-        X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, "service", -1, -1, 0)
-        X509_set_issuer_name(certificate, name)
-        try #require(apus_add_extension(certificate, certificate, NID_subject_alt_name, names) == 1)
-        try #require(X509_sign(certificate, key, nil) > 0)
-        file = NSTemporaryDirectory() + "authority-\(UUID().uuidString).pem"
-        let bio = try #require(BIO_new_file(file, "w"))
-        PEM_write_bio_X509(bio, certificate)
-        BIO_free(bio)
-        keyFile = file + ".key"
-        let keyBio = try #require(BIO_new_file(keyFile, "w"))
-        PEM_write_bio_PrivateKey(keyBio, key, nil, nil, 0, nil, nil)
-        BIO_free(keyBio)
-    }
-
-    func end() {
-        for path in [file, keyFile] { try? FileManager.default.removeItem(atPath: path) }
-    }
-}
 
 /// Answers each request with its own body.
 private final class Echo: ChannelInboundHandler {
@@ -71,7 +34,7 @@ private final class Echo: ChannelInboundHandler {
 struct TLSTests {
     @Test("Whom the client believes is served, on connections that are used again; nobody else is")
     func calls() async throws {
-        let identity = try Identity()
+        let identity = try TestCertificate()
         defer { identity.end() }
         let certificate = try ServerCertificate(chain: identity.file, key: identity.keyFile)
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)

@@ -120,6 +120,8 @@ struct FuzzTests {
         "PartitionStore/Formats/KeyCoding": "KeyCoding",
         "ClusterHost/RenewalFrame": "RenewalFrame",
         "PartitionStore/Formats/ActorImage": "ActorImage",
+        "OperatorCommands/Backup/Pages/PageIndex": "PageIndex",
+        "OperatorCommands/Backup/BackupManifest": "BackupDocuments",
         "PartitionStore/Formats/Witness": "Witness",
         // They read rows and records that were proven before.
         "StoreInMemory/MemoryStore": "JournalRecord",

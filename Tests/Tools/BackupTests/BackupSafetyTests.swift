@@ -30,7 +30,7 @@ final class BackupSafetyTests {
     private let place = NSTemporaryDirectory() + "apus-backup-safety-\(UUID())"
     private var folder: BackupFolder { BackupFolder(path: place + "/backups") }
 
-    init() throws { try folder.make() }
+    init() throws { try LocalStore(location: folder.path).create() }
 
     deinit { try? FileManager.default.removeItem(atPath: place) }
 
@@ -42,8 +42,8 @@ final class BackupSafetyTests {
         return (node, NodeConnection(NodeLocation(host: "127.0.0.1", port: node.port)))
     }
 
-    private func restore(to name: String, _ options: String...) throws {
-        try BackupCommand.Restore.parse([folder.path, "--data", "\(place)/\(name)"] + options).run()
+    private func restore(to name: String, _ options: String...) async throws {
+        try await BackupCommand.Restore.parse([folder.path, "--data", "\(place)/\(name)"] + options).run()
     }
 
     /// Writes a backup with one table file, without a node.
@@ -51,8 +51,8 @@ final class BackupSafetyTests {
         let part = BackupManifest.Part(partition: 0, position: position, hash: "1", bytes: 1)
         let manifest = BackupManifest(release: "", cluster: cluster, partitions: 1, seed: "", parts: [part])
         try JSONEncoder().encode(manifest).write(to: URL(filePath: "\(folder.path)/\(name).json"))
-        try Data([0]).write(to: URL(filePath: folder.file(of: part)))
-        return part.fileName
+        try Data([0]).write(to: URL(filePath: "\(folder.path)/parts/\(part.mainFile)"))
+        return part.mainFile
     }
 
     @Test("Access tokens are restored on a single node and in a bootstrapped cluster")
@@ -68,12 +68,12 @@ final class BackupSafetyTests {
         #expect(try await BackupRun(from: first.connection, to: folder, rate: nil).run().hasAccessTokens)
         try await first.node.stop()
 
-        try restore(to: "single")
+        try await restore(to: "single")
         let single = try await start("single")
         #expect(try await single.connection.send(.POST, "/backup/tokens") == book.encoded())
         try await single.node.stop()
 
-        try restore(to: "member")
+        try await restore(to: "member")
         let directory = try MemberDirectory.open(place + "/member")
         let profile = NodeProfile(meshAddress: "127.0.0.1:1", clientAddress: "127.0.0.1:2")
         let membership = try directory.found(Founding(), profile: profile, at: Timestamp(rawValue: 2))
@@ -83,25 +83,25 @@ final class BackupSafetyTests {
     }
 
     @Test("Retention deletes only the cluster's own backups, and no table of a backup in progress")
-    func retention() throws {
+    func retention() async throws {
         let names = (1...4).map { "2027-01-0\($0)T00-00-00Z" }
         let files = try zip(names, ["a", "b", "b", "b"]).enumerated().map { index, backup in
             try fake(backup.0, cluster: backup.1, position: UInt64(index))
         }
-        for (file, age) in [("running.db", 60.0), ("abandoned.db", 200_000)] {
+        for (file, age) in [("1-aa.pages", 60.0), ("1-bb.pages", 200_000), ("notes.txt", 200_000)] {
             let path = "\(folder.path)/parts/\(file)"
             try Data([0]).write(to: URL(filePath: path))
             try FileManager.default.setAttributes([.modificationDate: Date() - age], ofItemAtPath: path)
         }
-        try folder.keep(2, of: "b")
-        #expect(try folder.names() == [names[0], names[2], names[3]])
+        try await folder.keep(2, of: "b")
+        #expect(try await folder.names() == [names[0], names[2], names[3]])
         let left = try FileManager.default.contentsOfDirectory(atPath: folder.path + "/parts")
-        #expect(Set(left) == [files[0], files[2], files[3], "running.db"])
-        #expect(try folder.name(at: nil, of: "a") == names[0])
+        #expect(Set(left) == [files[0], files[2], files[3], "1-aa.pages", "notes.txt"])
+        #expect(try await folder.name(at: nil, of: "a") == names[0])
 
         let time = try Date("2027-01-01T00:00:00Z", strategy: .iso8601)
-        #expect(folder.freeName(for: "b", at: time) == "2027-01-01T00-00-01Z")
-        #expect(folder.freeName(for: "a", at: time) == names[0])
+        #expect(try await folder.freeName(for: "b", at: time) == "2027-01-01T00-00-01Z")
+        #expect(try await folder.freeName(for: "a", at: time) == names[0])
     }
 
     @Test("A restore from a folder with several clusters needs --cluster")
@@ -110,13 +110,13 @@ final class BackupSafetyTests {
         let made = try await BackupRun(from: connection, to: folder, rate: nil).run()
         try await node.stop()
         _ = try fake("2001-01-01T00-00-00Z", cluster: "other", position: 1)
-        #expect(throws: ExitCode.self) { try self.restore(to: "data") }
-        try restore(to: "data", "--cluster", String(made.cluster.prefix(6)))
+        await #expect(throws: ExitCode.self) { try await self.restore(to: "data") }
+        try await restore(to: "data", "--cluster", String(made.cluster.prefix(6)))
         #expect(try RestoredTables(directory: place + "/data").origin()?.cluster == ClusterID(made.cluster))
     }
 
     @Test(
-        "A URL is not taken for a folder", arguments: ["s3://bucket/x", "GS://b", "s3:/b", "file:///b", ""])
+        "A URL is not taken for a folder", arguments: ["GS://b", "s3:/b", "file:///b", ""])
     func urls(path: String) {
         #expect(throws: (any Error).self) { try BackupCommand.Create.parse(["--to", path]) }
         #expect(throws: (any Error).self) { try BackupCommand.List.parse([path]) }

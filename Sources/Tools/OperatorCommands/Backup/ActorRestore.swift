@@ -21,15 +21,16 @@ struct ActorRestore {
 
     /// The actor as a backup has it.
     func image(inBackup name: String) async throws(OperatorFailure) -> ActorImage {
-        let manifest = try folder.manifest(name)
+        let manifest = try await folder.manifest(name)
         guard let ring = manifest.origin?.ring else { throw .ended("\(name) is damaged") }
         guard try await cluster() == manifest.cluster else {
             throw .ended("\(name) is a backup of another cluster, \(manifest.cluster)")
         }
         var image = ActorImage()
         if let part = manifest.parts.first(where: { $0.partition == ring.partition(of: address).rawValue }) {
-            try folder.check(part)
-            do { image = try ActorImage(of: address, inTables: folder.file(of: part)) } catch {
+            let file = try await folder.archive.load(part, into: NSTemporaryDirectory())
+            defer { withExtendedLifetime(file) {} }
+            do { image = try ActorImage(of: address, inTables: file.path) } catch {
                 throw .ended("\(error)")
             }
         }
@@ -41,12 +42,10 @@ struct ActorRestore {
 
     /// What the last restore has replaced.
     func replacedImage() async throws(OperatorFailure) -> ActorImage {
-        guard let path = try await replaced().imageToUndo else {
+        guard let image = try await replaced().imageToUndo() else {
             throw .ended("\(folder.path) has no record of a restore of \(address)")
         }
-        do { return try ActorImage.decode(Array(Data(contentsOf: URL(filePath: path)))) } catch {
-            throw .ended("cannot read \(path): \(error)")
-        }
+        return image
     }
 
     func cluster() async throws(OperatorFailure) -> String {
@@ -99,7 +98,7 @@ struct ActorRestore {
             }
             if !staysParked { _ = try await steer(.release) }
         }
-        try replaced.finish()
+        try await replaced.finish()
         return staysParked && image.head != nil
     }
 
@@ -122,20 +121,22 @@ struct ActorRestore {
         let parked: Outcome
         do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
             guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
-            try replaced.keep(ActorImage(), isUndo: isUndo, staysParked: false)
+            try await replaced.keep(ActorImage(), isUndo: isUndo, staysParked: false)
             return false
         }
         // A marker may be from long ago, if somebody has released the actor by hand.
         let isOwn = [Self.parkingReason, Steering.halfRestored, Steering.restored].contains {
             parked.detail.contains($0)
         }
-        if !parked.changed, isOwn, let unfinished = replaced.unfinished { return unfinished.staysParked }
+        if !parked.changed, isOwn, let unfinished = try await replaced.unfinished() {
+            return unfinished.staysParked
+        }
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
         do throws(OperatorFailure) {
             let image = try await currentImage()
             // What cannot be put back is not replaced.
             _ = try Self.pieces(of: image)
-            try replaced.keep(image, isUndo: isUndo, staysParked: staysParked)
+            try await replaced.keep(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
             // A restore from another folder was cut off, and has kept the actor there.
             if case .refused(let refusal) = error, refusal.is(.halfRestored) { return false }

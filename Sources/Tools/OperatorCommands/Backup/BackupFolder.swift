@@ -1,93 +1,71 @@
-import AccessCore
-import ApusIdentifiers
-import ByteCoding
-import DurableFiles
 import Foundation
-import PartitionStore
 
-/// One backup: what each partition was at moments that fit together.
-struct BackupManifest: Codable, Sendable {
-    static let formatNewest = 1
-
-    struct Part: Codable, Hashable, Sendable {
-        var partition: UInt32
-        var position: UInt64
-        /// Of the log's chain, in hexadecimal.
-        var hash: String
-        var bytes: Int
-
-        /// Files are never changed, so that several backups share those of partitions in which nothing
-        /// happened.
-        var fileName: String { "\(partition)-\(position)-\(hash).db" }
-    }
-
-    var format = formatNewest
-    /// The program that made it.
-    var release: String
-    var cluster: String
-    var partitions: Int
-    var seed: String
-    var parts: [Part]
-    /// An encoded `AccessBook`, which has digests instead of the tokens themselves. nil if the nodes or the
-    /// `apus` tool were of an earlier release.
-    var accessTokens: Data?
-
-    /// nil if the backup does not include access tokens.
-    func accessBook() throws(OperatorFailure) -> AccessBook? {
-        guard let accessTokens else { return nil }
-        do { return try AccessBook.decode(Array(accessTokens)) } catch {
-            throw .ended("cannot read the backup's access tokens: \(error)")
-        }
-    }
-
-    var origin: RestoredTables.Origin? {
-        let ring = StoreID(seed).flatMap { HashRing(partitionCount: partitions, seed: ($0.high, $0.low)) }
-        guard let ring, let cluster = ClusterID(cluster) else { return nil }
-        return RestoredTables.Origin(cluster: cluster, ring: ring)
-    }
-}
-
-/// A folder with backups: a file for each, named by its time, and the tables in `parts/`.
+/// A folder with backups, on disk or in a bucket: a manifest for each backup, named by its time, and the
+/// partitions' files in `parts/`.
 struct BackupFolder: Sendable {
-    let path: String
-    private var parts: String { path + "/parts" }
+    /// A backup, or the reason why its manifest is unusable.
+    struct Entry: Sendable {
+        var name: String
+        var manifest: Result<BackupManifest, OperatorFailure>
+    }
+
+    let store: any BackupStore
+
+    init(store: any BackupStore) { self.store = store }
+    init(path: String) { store = LocalStore(location: path) }
+
+    var path: String { store.location }
+    var archive: PartitionArchive { PartitionArchive(store: store) }
 
     /// Why a path cannot name a folder; nil if it can. A URL would otherwise be taken for a relative path.
     static func objection(to path: String) -> String? {
-        guard !path.isEmpty else { return "the folder name is empty" }
+        guard !path.isEmpty else { return "the folder name is empty; expected a folder on this machine" }
         guard path.prefixMatch(of: /\s*[A-Za-z][A-Za-z0-9+.-]+:\//) != nil else { return nil }
-        return """
-            "\(path)" is a URL; expected a folder on this machine. To use object storage, mount it as a \
-            folder, or copy the backup folder there after each backup
-            """
+        return "\"\(path)\" is not a supported location; expected a folder on this machine"
     }
 
-    func make() throws(OperatorFailure) {
-        do { try FileManager.default.createDirectory(atPath: parts, withIntermediateDirectories: true) } catch
-        {
-            throw .ended("cannot create \(path): \(error.localizedDescription)")
-        }
-    }
-
-    func file(of part: BackupManifest.Part) -> String { parts + "/" + part.fileName }
-
-    // MARK: Backups
+    // MARK: Finding backups
 
     /// The names of the backups, the oldest first.
-    func names() throws(OperatorFailure) -> [String] {
-        do {
-            return try FileManager.default.contentsOfDirectory(atPath: path)
-                .filter { $0.hasSuffix("Z.json") }.map { String($0.dropLast(5)) }.sorted()
-        } catch { throw .ended("cannot read \(path): \(error.localizedDescription)") }
+    func names() async throws(OperatorFailure) -> [String] {
+        try await store.list("").keys.filter { $0.hasSuffix("Z.json") }.map { String($0.dropLast(5)) }
+            .sorted()
+    }
+
+    func manifest(_ name: String) async throws(OperatorFailure) -> BackupManifest {
+        let file = name + ".json"
+        guard let bytes = try await store.read(file) else { throw .ended("cannot read \(store.path(file))") }
+        return try BackupManifest.decode(bytes, path: store.path(file))
+    }
+
+    /// All backups, the oldest first.
+    func backups() async throws(OperatorFailure) -> [Entry] {
+        var entries: [Entry] = []
+        for name in try await names() {
+            do { entries.append(Entry(name: name, manifest: .success(try await manifest(name)))) } catch {
+                entries.append(Entry(name: name, manifest: .failure(error)))
+            }
+        }
+        return entries
+    }
+
+    /// The newest readable backup of a cluster.
+    func newest(of cluster: String) async throws(OperatorFailure) -> BackupManifest? {
+        for name in try await names().reversed() {
+            if let manifest = try? await manifest(name), manifest.cluster == cluster { return manifest }
+        }
+        return nil
     }
 
     /// The last backup that is no younger than a time, which may be cut off anywhere: a day, an hour.
     /// - Parameter cluster: considers only this cluster's backups; a prefix of its ID is enough.
-    func name(at time: String?, of cluster: String? = nil) throws(OperatorFailure) -> String {
-        var known = try names()
+    func name(at time: String?, of cluster: String? = nil) async throws(OperatorFailure) -> String {
+        var known = try await names()
         if let cluster {
             // An unreadable backup may be the wanted one, so it stays a candidate and reports its own error.
-            known = known.filter { (try? manifest($0))?.cluster.hasPrefix(cluster.lowercased()) ?? true }
+            known = try await backups().filter {
+                (try? $0.manifest.get())?.cluster.hasPrefix(cluster.lowercased()) ?? true
+            }.map(\.name)
             if known.isEmpty { throw .ended("there is no backup of cluster \(cluster) in \(path)") }
         }
         var wanted: String?
@@ -110,9 +88,16 @@ struct BackupFolder: Sendable {
         return name
     }
 
-    /// The IDs of the clusters that have readable backups here, sorted.
-    func clusters() throws(OperatorFailure) -> [String] {
-        Set(try names().compactMap { try? manifest($0).cluster }).sorted()
+    /// The IDs of the clusters that have valid backups here, sorted. Throws if a manifest is inaccessible.
+    func clusters() async throws(OperatorFailure) -> [String] {
+        var clusters: Set<String> = []
+        for name in try await names() {
+            guard let bytes = try await store.read(name + ".json"),
+                let manifest = try? BackupManifest.decode(bytes, path: name)
+            else { continue }
+            clusters.insert(manifest.cluster)
+        }
+        return clusters.sorted()
     }
 
     /// A time as backups are named, as far as it goes; nil for anything else.
@@ -132,96 +117,68 @@ struct BackupFolder: Sendable {
         return String(text)
     }
 
-    func manifest(_ name: String) throws(OperatorFailure) -> BackupManifest {
-        struct Head: Decodable { var format: Int }
-        let file = "\(path)/\(name).json"
-        guard let data = FileManager.default.contents(atPath: file) else {
-            throw .ended("cannot read \(file)")
-        }
-        do {
-            let format = try JSONDecoder().decode(Head.self, from: data).format
-            guard format <= BackupManifest.formatNewest else {
-                throw OperatorFailure.ended(
-                    "\(file) was created by a newer release; use that release's `apus` tool")
-            }
-            return try JSONDecoder().decode(BackupManifest.self, from: data)
-        } catch let failure as OperatorFailure { throw failure } catch {
-            throw .ended("\(file) is not a valid backup: \(error)")
-        }
-    }
+    // MARK: Adding and deleting backups
 
-    /// - Returns: the name of the backup.
-    func save(_ manifest: BackupManifest) throws(OperatorFailure) -> String {
+    /// Completes a backup whose files have been written.
+    /// - Returns: The name of the backup.
+    func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
+        try await store.sync(PartitionArchive.directory)
+        // Another command's `--keep`, or a lifecycle rule, can delete files while a backup is running.
+        let stored = try await store.list(PartitionArchive.directory)
+        if let file = manifest.files.first(where: { stored[$0] == nil }) {
+            throw .ended("the backup failed: \(file) disappeared from \(path); try again")
+        }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
-        let temporary = "\(path)/\(manifest.cluster).new"
-        do {
-            try encoder.encode(manifest).write(to: URL(filePath: temporary))
-            if let new = FileHandle(forUpdatingAtPath: temporary) {
-                // Unlike `synchronize`, this also flushes the drive's cache on macOS.
-                guard FileCalls.current.sync(new.fileDescriptor, true) == 0 else {
-                    throw POSIXError(POSIXErrorCode(rawValue: errno) ?? .EIO)
-                }
-                try new.close()
-            }
-            let name = freeName(for: manifest.cluster, at: Date())
-            guard rename(temporary, "\(path)/\(name).json") == 0 else { throw CocoaError(.fileWriteUnknown) }
-            return name
-        } catch { throw .ended("cannot write \(path): \(error.localizedDescription)") }
+        guard let data = try? encoder.encode(manifest) else { throw .ended("cannot encode the manifest") }
+        let name = try await freeName(for: manifest.cluster, at: Date())
+        try await store.write(Array(data), to: name + ".json")
+        try await store.sync("")
+        return name
     }
 
     /// The name for a backup at that time, or at the next second that no other cluster's backup has.
-    func freeName(for cluster: String, at time: Date) -> String {
+    func freeName(for cluster: String, at time: Date) async throws(OperatorFailure) -> String {
+        let taken = Set(try await names())
         var time = time
         while true {
             let name = time.formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
-            let exists = FileManager.default.fileExists(atPath: "\(path)/\(name).json")
-            if !exists || (try? manifest(name))?.cluster == cluster { return name }
+            if !taken.contains(name) { return name }
+            if (try? await manifest(name))?.cluster == cluster { return name }
             time += 1
         }
     }
 
-    /// Deletes all but the newest backups of one cluster, and the tables that only they used.
-    func keep(_ count: Int, of cluster: String) throws(OperatorFailure) {
+    /// Deletes all but the newest backups of one cluster, and the files that only they used.
+    func keep(_ count: Int, of cluster: String) async throws {
         var all: [(name: String, manifest: BackupManifest)] = []
-        for name in try names() {
-            do { all.append((name, try manifest(name))) } catch {
-                // Its cluster and its tables are unknown, so nothing is safe to delete.
-                throw .ended("no backups were deleted: \(error); repair or remove that file")
+        for entry in try await backups() {
+            do { all.append((entry.name, try entry.manifest.get())) } catch {
+                // Its cluster and its files are unknown, so nothing is safe to delete.
+                throw OperatorFailure.ended("no backups were deleted: \(error); repair or remove that file")
             }
         }
         let expired = Set(all.filter { $0.manifest.cluster == cluster }.dropLast(count).map(\.name))
         var (used, released) = (Set<String>(), Set<String>())
         for (name, manifest) in all {
-            let files = manifest.parts.map(\.fileName)
-            if expired.contains(name), unlink("\(path)/\(name).json") == 0 {
-                released.formUnion(files)
-            } else {
-                used.formUnion(files)
-            }
+            let files = manifest.files
+            if expired.contains(name) { released.formUnion(files) } else { used.formUnion(files) }
         }
-        let files = (try? FileManager.default.contentsOfDirectory(atPath: parts)) ?? []
-        for file in files where !used.contains(file) && (released.contains(file) || isAbandoned(file)) {
-            try? FileManager.default.removeItem(atPath: parts + "/" + file)
+        // Manifests go first, so that an interruption leaves no backup without its files.
+        for name in expired.sorted() { try await store.delete(name + ".json") }
+        try await store.sync("")
+        // A recent file that no backup lists may belong to another cluster's backup that is still running.
+        let unused = try await store.list(PartitionArchive.directory).filter { name, file in
+            !used.contains(name) && Self.isBackupFile(name)
+                && (released.contains(name) || -file.modified.timeIntervalSinceNow > 86_400)
+        }
+        _ = try await Array(unused.keys).mapConcurrently {
+            try await store.delete(PartitionArchive.directory + "/" + $0)
         }
     }
 
-    /// A recent file that no backup lists may belong to another cluster's backup that is still running.
-    private func isAbandoned(_ file: String) -> Bool {
-        let attributes = try? FileManager.default.attributesOfItem(atPath: parts + "/" + file)
-        return (attributes?[.modificationDate] as? Date).map { -$0.timeIntervalSinceNow > 86_400 } ?? false
-    }
-
-    // MARK: Tables
-
-    /// Proves the tables: their structure, and that they end where the log's chain had that hash.
-    func check(_ part: BackupManifest.Part, at path: String? = nil) throws(OperatorFailure) {
-        let path = path ?? file(of: part)
-        guard let hash = UInt64(part.hash, radix: 16), FileManager.default.fileExists(atPath: path) else {
-            throw .ended("\(path) is missing")
-        }
-        do throws(StoreError) {
-            try RestoredTables.check(path, position: LogPosition(rawValue: part.position), hash: hash)
-        } catch { throw .ended("\(error)") }
+    /// A bucket can be shared with other applications, whose files must never be deleted.
+    private static func isBackupFile(_ name: String) -> Bool {
+        name.wholeMatch(of: /\d+-[0-9a-f-]+\.(db|index|pages)(\.new)?|apus-[0-9A-F-]+\.new/) != nil
     }
 }

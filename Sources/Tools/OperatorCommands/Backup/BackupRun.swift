@@ -11,7 +11,10 @@ final class BackupRun: Sendable {
     let folder: BackupFolder
     /// How many bytes a second are read; nil: as fast as it goes.
     let rate: Double?
+    /// Whether every page is stored again, even if the previous backup has it.
+    let isFull: Bool
     let nodes: [NodeConnection]
+    private let bytesRead = Atomic(0)
     /// Which of them keep something for this backup, and not for somebody else's.
     private let held = Mutex<[Int]>([])
 
@@ -32,17 +35,21 @@ final class BackupRun: Sendable {
         var cluster = ""
         var hasAccessTokens = false
         var bytes = 0
+        /// The bytes that were written to the folder.
         var copied = 0
         var partitions = 0
     }
 
-    init(from node: NodeConnection, to folder: BackupFolder, rate: Double?) async throws {
-        (self.folder, self.rate) = (folder, rate)
+    init(from node: NodeConnection, to folder: BackupFolder, rate: Double?, isFull: Bool = false) async throws
+    {
+        (self.folder, self.rate, self.isFull) = (folder, rate, isFull)
         nodes = try await node.members()
     }
 
     func run() async throws -> Outcome {
-        try folder.make()
+        try await folder.store.create()
+        // Before any node pauses its messages, so that a wrong bucket or key disturbs nothing.
+        let existing = try await folder.store.list(PartitionArchive.directory)
         do {
             let cut = try await cut()
             // A node forgets its tables when nobody asks it for some time.
@@ -52,7 +59,7 @@ final class BackupRun: Sendable {
                 }
             }
             defer { reminder.cancel() }
-            let outcome = try await copy(cut)
+            let outcome = try await copy(cut, existing: existing)
             await end("done")
             return outcome
         } catch {
@@ -146,44 +153,46 @@ final class BackupRun: Sendable {
         return nil
     }
 
-    private func copy(_ cut: Cut) async throws -> Outcome {
-        let tokens = try await accessTokens()
-        var outcome = Outcome(name: "", cluster: cut.description.cluster, hasAccessTokens: tokens != nil)
+    private func copy(_ cut: Cut, existing: [String: StoredFile]) async throws -> Outcome {
+        let (node, tokens) = (cut.description, try await accessTokens())
+        let previous = isFull ? [] : try await folder.newest(of: node.cluster)?.parts ?? []
+        let bases = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
-        for source in cut.sources {
-            outcome.partitions += 1
-            outcome.bytes += source.part.bytes
-            let path = folder.file(of: source.part)
-            guard !FileManager.default.fileExists(atPath: path) else { continue }
-            let temporary = path + ".new"
-            defer { try? FileManager.default.removeItem(atPath: temporary) }
-            guard FileManager.default.createFile(atPath: temporary, contents: nil),
-                let file = FileHandle(forWritingAtPath: temporary)
-            else { throw OperatorFailure.ended("cannot write \(temporary)") }
-            defer { try? file.close() }
-            for piece in 0..<((source.part.bytes - 1) / cut.pieceBytes + 1) {
-                let bytes = try await source.node.get("/backup/\(source.part.partition)/\(piece)")
-                do { try file.write(contentsOf: bytes) } catch {
-                    throw OperatorFailure.ended("\(temporary): \(error.localizedDescription)")
-                }
-                outcome.copied += bytes.count
-                guard let rate else { continue }
-                let due = start + .seconds(Double(outcome.copied) / rate)
-                if due > .now { try await Task.sleep(until: due, clock: .continuous) }
+        let saved = try await cut.sources.mapConcurrently { [self] source in
+            let base = bases[source.part.partition]
+            if let base, base.hasSameContents(as: source.part), base.files.allSatisfy({ existing[$0] != nil })
+            {
+                return (part: base, written: 0)
             }
-            do {
-                try file.synchronize()
-                try folder.check(source.part, at: temporary)
-                try FileManager.default.moveItem(atPath: temporary, toPath: path)
-            } catch let failure as OperatorFailure { throw failure } catch {
-                throw OperatorFailure.ended("\(path): \(error.localizedDescription)")
-            }
+            let file = try await download(source, pieceBytes: cut.pieceBytes, since: start)
+            return try await folder.archive.save(source.part, from: file, after: base, existing: existing)
         }
-        let node = cut.description
-        outcome.name = try folder.save(
+        let name = try await folder.save(
             BackupManifest(
                 release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
-                parts: cut.sources.map(\.part), accessTokens: tokens))
-        return outcome
+                parts: saved.map(\.part), accessTokens: tokens))
+        return Outcome(
+            name: name, cluster: node.cluster, hasAccessTokens: tokens != nil,
+            bytes: saved.reduce(0) { $0 + $1.part.bytes }, copied: saved.reduce(0) { $0 + $1.written },
+            partitions: saved.count)
+    }
+
+    /// Reads a whole state store, because only a whole file can be verified.
+    private func download(
+        _ source: Source, pieceBytes: Int, since start: ContinuousClock.Instant
+    ) async throws -> ScratchFile {
+        let file = try ScratchFile(in: folder.store.scratchDirectory)
+        var offset = 0
+        for piece in 0..<((source.part.bytes - 1) / pieceBytes + 1) {
+            try Task.checkCancellation()
+            let bytes = try await source.node.get("/backup/\(source.part.partition)/\(piece)")
+            try file.write(bytes, at: offset)
+            offset += bytes.count
+            guard let rate else { continue }
+            let due = start + .seconds(Double(bytesRead.add(bytes.count, ordering: .relaxed).newValue) / rate)
+            if due > .now { try await Task.sleep(until: due, clock: .continuous) }
+        }
+        try file.check(source.part)
+        return file
     }
 }

@@ -1,6 +1,5 @@
 import ApusIdentifiers
 import ByteCoding
-import DurableFiles
 import Foundation
 import PartitionStore
 
@@ -13,40 +12,52 @@ struct ReplacedImages {
         var staysParked: Bool
     }
 
-    private let directory: String
+    private static let directory = "replaced"
+    private let store: any BackupStore
     private let stem: String
 
     init(of address: ActorAddress, inCluster cluster: String, _ folder: BackupFolder) {
-        directory = folder.path + "/replaced"
-        stem = directory + "/" + String(XXH64.hash(Array("\(cluster)/\(address)".utf8)), radix: 16)
+        store = folder.store
+        stem = String(XXH64.hash(Array("\(cluster)/\(address)".utf8)), radix: 16)
     }
 
-    private func path(_ number: Int) -> String { "\(stem)-\(number).actor" }
-    private var marker: String { stem + ".unfinished" }
-    private var count: Int { (0...).first { !DurableFile.exists(path($0 + 1)) } ?? 0 }
+    private func file(_ number: Int) -> String { "\(Self.directory)/\(stem)-\(number).actor" }
+    private var marker: String { "\(Self.directory)/\(stem).unfinished" }
 
-    var unfinished: Unfinished? {
-        FileManager.default.contents(atPath: marker).flatMap {
-            try? JSONDecoder().decode(Unfinished.self, from: $0)
+    private func count() async throws(OperatorFailure) -> Int {
+        let files = try await store.list(Self.directory)
+        return (0...).first { files["\(stem)-\($0 + 1).actor"] == nil } ?? 0
+    }
+
+    func unfinished() async throws(OperatorFailure) -> Unfinished? {
+        try await store.read(marker).flatMap { try? JSONDecoder().decode(Unfinished.self, from: Data($0)) }
+    }
+
+    private func numberToUndo() async throws(OperatorFailure) -> Int {
+        if let number = try await unfinished()?.undoes { number } else { try await count() }
+    }
+
+    /// The image that the last restore replaced, or `nil` if there was no restore.
+    func imageToUndo() async throws(OperatorFailure) -> ActorImage? {
+        let name = file(try await numberToUndo())
+        guard let bytes = try await store.read(name) else { return nil }
+        do { return try ActorImage.decode(bytes) } catch {
+            throw .ended("cannot read \(store.path(name)): \(error)")
         }
     }
 
-    /// The path of what the last restore has replaced.
-    var imageToUndo: String? { numberToUndo > 0 ? path(numberToUndo) : nil }
-    private var numberToUndo: Int { unfinished?.undoes ?? count }
-
-    func keep(_ image: ActorImage, isUndo: Bool, staysParked: Bool) throws(OperatorFailure) {
-        let restore = Unfinished(undoes: isUndo ? numberToUndo : nil, staysParked: staysParked)
+    func keep(_ image: ActorImage, isUndo: Bool, staysParked: Bool) async throws(OperatorFailure) {
         do {
-            try DurableFile.createDirectory(directory)
-            try DurableFile.replace(path(count + 1), with: image.encoded())
-            try DurableFile.replace(marker, with: Array(JSONEncoder().encode(restore)))
+            let restore = Unfinished(
+                undoes: isUndo ? try await numberToUndo() : nil, staysParked: staysParked)
+            try await store.write(image.encoded(), to: file(await count() + 1))
+            try await store.sync(Self.directory)
+            try await store.write(Array(JSONEncoder().encode(restore)), to: marker)
+            try await store.sync(Self.directory)
         } catch {
             throw .ended("nothing was restored, because the copy for --undo could not be saved: \(error)")
         }
     }
 
-    func finish() throws(OperatorFailure) {
-        do { try DurableFile.remove(marker) } catch { throw .ended("\(error)") }
-    }
+    func finish() async throws(OperatorFailure) { try await store.delete(marker) }
 }

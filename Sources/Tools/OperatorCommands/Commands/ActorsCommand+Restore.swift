@@ -18,9 +18,11 @@ extension ActorsCommand {
         @OptionGroup var time: BackupTime
 
         @Option(
-            help: ArgumentHelp("The backup folder, as created by `apus backup create`.", valueName: "folder"),
+            help: ArgumentHelp("The backup folder, or s3://BUCKET/PREFIX.", valueName: "folder"),
             completion: .directory)
         var from: String
+
+        @OptionGroup(title: "Object storage") var s3: S3Options
 
         @Flag(help: "Revert the last restore of this actor.")
         var undo = false
@@ -34,18 +36,19 @@ extension ActorsCommand {
         var by: String?
 
         func validate() throws {
-            try Self.validate(folders: from)
+            try s3.validate(location: from)
             if undo, time.at != nil { throw ValidationError("--at and --undo cannot be used together") }
         }
 
         func run() async throws {
             // The file for --undo holds all of the actor.
             umask(0o077)
-            let (address, folder) = (try target.address, BackupFolder(path: from))
+            let address = try target.address
             let person = SteeringArguments.person(by)
             try await common.perform { node in
+                let folder = try s3.folder(at: from)
                 let restore = ActorRestore(address: address, node: node, folder: folder, person: person)
-                let name = undo ? nil : try folder.name(at: time.at, of: await restore.cluster())
+                let name = undo ? nil : try await folder.name(at: time.at, of: await restore.cluster())
                 let image =
                     if let name { try await restore.image(inBackup: name) } else {
                         try await restore.replacedImage()

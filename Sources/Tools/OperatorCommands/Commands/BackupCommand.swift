@@ -1,8 +1,6 @@
 import AccessCore
-import ApusIdentifiers
 import ArgumentParser
 import Foundation
-import PartitionStore
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -14,14 +12,16 @@ struct BackupCommand: AsyncParsableCommand {
             abstract: "Back up a running node, or the whole cluster that it belongs to.",
             discussion: """
                 Actors keep running. Messages between actors are paused briefly, so that the backup \
-                contains each message exactly once. Partitions that have not changed since the last \
-                backup in the folder are not copied again.
+                contains each message exactly once. Only the pages that have changed since the last \
+                backup in the folder are stored.
                 """)
 
         @OptionGroup var common: CommonOptions
 
         @Option(
-            help: ArgumentHelp("The backup folder. It is created if it does not exist.", valueName: "folder"),
+            help: ArgumentHelp(
+                "The backup folder, which is created if necessary, or s3://BUCKET/PREFIX.",
+                valueName: "folder"),
             completion: .directory)
         var to: String
 
@@ -38,8 +38,13 @@ struct BackupCommand: AsyncParsableCommand {
             ))
         var every: Age?
 
+        @Flag(help: "Store every page again, instead of sharing unchanged pages with the last backup.")
+        var full = false
+
+        @OptionGroup(title: "Object storage") var s3: S3Options
+
         func validate() throws {
-            try Self.validate(folders: to)
+            try s3.validate(location: to)
             if let rate, !(rate > 0) { throw ValidationError("--rate must be greater than 0") }
             if let keep, keep < 1 { throw ValidationError("--keep must be at least 1") }
             if let every, every.seconds < 1 { throw ValidationError("--every must be at least 1s") }
@@ -66,9 +71,11 @@ struct BackupCommand: AsyncParsableCommand {
 
         private func make() async throws {
             try await common.perform { node in
-                let folder = BackupFolder(path: to)
-                let made = try await BackupRun(from: node, to: folder, rate: rate.map { $0 * 1_048_576 })
-                    .run()
+                let folder = try s3.folder(at: to)
+                let made = try await BackupRun(
+                    from: node, to: folder, rate: rate.map { $0 * 1_048_576 }, isFull: full
+                )
+                .run()
                 Console.print(
                     """
                     \(made.name): \(made.partitions) partitions, \(Phrases.bytes(UInt64(made.bytes))) \
@@ -78,7 +85,7 @@ struct BackupCommand: AsyncParsableCommand {
                     Console.complain(
                         "warning: the backup has no access tokens; upgrade the nodes to include them")
                 }
-                let others = try folder.clusters().filter { $0 != made.cluster }
+                let others = (try? await folder.clusters())?.filter { $0 != made.cluster } ?? []
                 if !others.isEmpty {
                     Console.complain(
                         """
@@ -86,61 +93,71 @@ struct BackupCommand: AsyncParsableCommand {
                         \(others.joined(separator: ", ")); --keep does not delete those
                         """)
                 }
-                if let keep { try folder.keep(keep, of: made.cluster) }
+                if let keep { try await folder.keep(keep, of: made.cluster) }
             }
         }
     }
 
-    struct List: ParsableCommand {
+    struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(abstract: "List the backups in a folder.")
 
-        @Argument(help: "The backup folder.", completion: .directory) var folder: String
+        @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
+            String
 
-        func validate() throws { try Self.validate(folders: folder) }
+        @OptionGroup(title: "Object storage") var s3: S3Options
 
-        func run() throws {
-            try Self.perform {
-                let folder = BackupFolder(path: folder)
+        func validate() throws { try s3.validate(location: folder) }
+
+        func run() async throws {
+            try await Self.performAsync {
+                let folder = try s3.folder(at: folder)
                 var table = TextTable([
                     ("BACKUP", .left), ("PARTITIONS", .right), ("SIZE", .right), ("CLUSTER", .left),
                 ])
-                for name in try folder.names() {
+                for backup in try await folder.backups() {
                     let manifest: BackupManifest
-                    do { manifest = try folder.manifest(name) } catch {
+                    do { manifest = try backup.manifest.get() } catch {
                         Console.complain("apus: \(error)")
                         continue
                     }
                     let bytes = UInt64(manifest.parts.reduce(0) { $0 + $1.bytes })
-                    table.add([name, "\(manifest.parts.count)", Phrases.bytes(bytes), manifest.cluster])
+                    table.add([
+                        backup.name, "\(manifest.parts.count)", Phrases.bytes(bytes), manifest.cluster,
+                    ])
                 }
                 Console.print(table.isEmpty ? ["no backups"] : table.lines(.automatic))
             }
         }
     }
 
-    struct Verify: ParsableCommand {
+    struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Verify that a backup is complete and not corrupt.")
 
-        @Argument(help: "The backup folder.", completion: .directory) var folder: String
+        @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
+            String
         @OptionGroup var time: BackupTime
         @OptionGroup var source: BackupCluster
 
-        func validate() throws { try Self.validate(folders: folder) }
+        @OptionGroup(title: "Object storage") var s3: S3Options
 
-        func run() throws {
-            try Self.perform {
-                let folder = BackupFolder(path: folder)
-                let name = try folder.name(at: time.at, of: source.cluster)
-                let manifest = try folder.manifest(name)
+        func validate() throws { try s3.validate(location: folder) }
+
+        func run() async throws {
+            try await Self.performAsync {
+                let folder = try s3.folder(at: folder)
+                let name = try await folder.name(at: time.at, of: source.cluster)
+                let manifest = try await folder.manifest(name)
                 _ = try manifest.accessBook()
-                for part in manifest.parts { try folder.check(part) }
+                _ = try await manifest.parts.mapConcurrently {
+                    _ = try await folder.archive.load($0, into: NSTemporaryDirectory())
+                }
                 Console.print("\(name) is intact: \(manifest.parts.count) partitions")
             }
         }
     }
 
-    struct Restore: ParsableCommand {
+    struct Restore: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Restore a backup into an empty data directory.",
             discussion: """
@@ -149,7 +166,8 @@ struct BackupCommand: AsyncParsableCommand {
                 receive their replicas from the first node.
                 """)
 
-        @Argument(help: "The backup folder.", completion: .directory) var folder: String
+        @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
+            String
         @OptionGroup var time: BackupTime
         @OptionGroup var source: BackupCluster
 
@@ -159,22 +177,21 @@ struct BackupCommand: AsyncParsableCommand {
             completion: .directory)
         var data: String
 
-        func validate() throws { try Self.validate(folders: folder, data) }
+        @OptionGroup(title: "Object storage") var s3: S3Options
 
-        func run() throws {
-            try Self.perform {
-                let folder = BackupFolder(path: folder)
-                try source.requireOne(in: folder)
-                let name = try folder.name(at: time.at, of: source.cluster)
-                let manifest = try folder.manifest(name)
+        func validate() throws {
+            try s3.validate(location: folder)
+            if let objection = BackupFolder.objection(to: data) { throw ValidationError(objection) }
+        }
+
+        func run() async throws {
+            try await Self.performAsync {
+                let folder = try s3.folder(at: folder)
+                try await source.requireOne(in: folder)
+                let name = try await folder.name(at: time.at, of: source.cluster)
+                let manifest = try await folder.manifest(name)
                 let book = try manifest.accessBook()
-                guard let origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
-                for part in manifest.parts { try folder.check(part) }
-                let tables = manifest.parts.map { (PartitionID(rawValue: $0.partition), folder.file(of: $0)) }
-                do throws(StoreError) {
-                    try RestoredTables(directory: data).prepare(
-                        origin, Dictionary(uniqueKeysWithValues: tables), accessTokens: book?.encoded())
-                } catch { throw OperatorFailure.ended("\(error)") }
+                try await folder.restore(manifest, named: name, into: data)
                 Console.print(
                     [
                         "restored backup \(name) into \(data); start a node with --data \(data)",
@@ -219,8 +236,8 @@ struct BackupCluster: ParsableArguments {
     var cluster: String?
 
     /// After a data loss, the newest backup may be the empty one of the node that was started in its place.
-    func requireOne(in folder: BackupFolder) throws(OperatorFailure) {
-        let candidates = try folder.clusters().filter { $0.hasPrefix(cluster?.lowercased() ?? "") }
+    func requireOne(in folder: BackupFolder) async throws(OperatorFailure) {
+        let candidates = try await folder.clusters().filter { $0.hasPrefix(cluster?.lowercased() ?? "") }
         guard candidates.count > 1 else { return }
         throw .ended(
             """
@@ -231,17 +248,17 @@ struct BackupCluster: ParsableArguments {
 }
 
 extension ParsableCommand {
-    static func validate(folders: String...) throws {
-        for folder in folders {
-            if let objection = BackupFolder.objection(to: folder) { throw ValidationError(objection) }
-        }
-    }
-
     /// Turns what goes wrong into a sentence and an exit code.
     static func perform(_ work: () throws -> Void) throws {
-        do { try work() } catch let failure as OperatorFailure {
-            Console.complain("apus: \(failure)")
-            throw ExitCode(failure.exitCode)
-        }
+        do { try work() } catch let failure as OperatorFailure { throw report(failure) }
+    }
+
+    static func performAsync(_ work: () async throws -> Void) async throws {
+        do { try await work() } catch let failure as OperatorFailure { throw report(failure) }
+    }
+
+    private static func report(_ failure: OperatorFailure) -> ExitCode {
+        Console.complain("apus: \(failure)")
+        return ExitCode(failure.exitCode)
     }
 }

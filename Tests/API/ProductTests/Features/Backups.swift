@@ -1,9 +1,12 @@
 import Foundation
+import PythonPrograms
 
 /// `apus backup create`, `apus backup restore` and `apus actors restore`.
 struct Backups: Feature {
     enum Operation: Codable {
         case create, restoreAll
+        /// Creates a backup in S3. Later backups go there too.
+        case createInBucket
         /// Restores one actor: this index into the actors of the backup, wrapping around.
         case restoreActor(Int)
         /// Backs up another, empty deployment into a copy of the folder, with `--keep 1`.
@@ -12,6 +15,8 @@ struct Backups: Feature {
 
     private struct Backup {
         let folder: String
+        /// The options that select the S3 server. Empty for a local folder.
+        let options: [String]
         let models: [String: ActorModel]
         /// The actors that can be restored alone.
         let actors: [String]
@@ -25,6 +30,7 @@ struct Backups: Feature {
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         if dice.oneIn(40) { return .pruneFromOtherCluster }
+        if dice.oneIn(20) { return .createInBucket }
         let actor = Operation.restoreActor(dice.number(0...11))
         return dice.pick([.create, .create, .restoreAll, actor, actor])
     }
@@ -32,28 +38,34 @@ struct Backups: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         let (world, deployment) = (actor.world, actor.deployment)
         guard let backup = latest, !operation.isCreate else {
-            let folder = latest?.folder ?? deployment.newPath()
+            var (folder, options) = (latest?.folder ?? deployment.newPath(), latest?.options ?? [])
+            if case .createInBucket = operation, options.isEmpty, !world.isReference {
+                folder = "s3://backups/\(UUID())"
+                options = try await S3Server.shared.options(credentialsFile: deployment.newPath())
+            }
             try await world.apus(
-                ["backup", "create", "--to", folder, "--keep", "2"], port: deployment.ports[0])
+                ["backup", "create", "--to", folder, "--keep", "2"] + options, port: deployment.ports[0])
             let actors = ActorKeys.all.filter { world.actor($0).exists && $0 != ActorKeys.child }
-            latest = Backup(folder: folder, models: world.models, actors: actors)
+            latest = Backup(folder: folder, options: options, models: world.models, actors: actors)
             return
         }
         switch operation {
-        case .create: break
+        case .create, .createInBucket: break
         case .restoreAll:
             let directory = deployment.newPath()
-            try await world.apus(["backup", "restore", backup.folder, "--data", directory], port: nil)
+            try await world.apus(
+                ["backup", "restore", backup.folder, "--data", directory] + backup.options, port: nil)
             try await deployment.bootstrap(from: directory)
             for (key, model) in backup.models { world.actor(key).restoreModel(from: model, .deployment) }
         case .restoreActor(let index):
             guard !backup.actors.isEmpty else { return }
             let key = backup.actors[index % backup.actors.count]
             try await world.apus(
-                ["actors", "restore", "subject", key, "--from", backup.folder, "--yes"],
+                ["actors", "restore", "subject", key, "--from", backup.folder, "--yes"] + backup.options,
                 port: deployment.ports[0])
             if let model = backup.models[key] { world.actor(key).restoreModel(from: model, .actor) }
-        case .pruneFromOtherCluster where !world.isReference: try await prune(backup.folder, world)
+        case .pruneFromOtherCluster where !world.isReference && backup.options.isEmpty:
+            try await prune(backup.folder, world)
         case .pruneFromOtherCluster: break
         }
     }
@@ -76,5 +88,10 @@ struct Backups: Feature {
 }
 
 extension Backups.Operation {
-    fileprivate var isCreate: Bool { if case .create = self { true } else { false } }
+    fileprivate var isCreate: Bool {
+        switch self {
+        case .create, .createInBucket: true
+        case .restoreAll, .restoreActor, .pruneFromOtherCluster: false
+        }
+    }
 }

@@ -5,6 +5,7 @@ import ClientGateway
 import ClientProtocol
 import ClusterMembership
 import Foundation
+import GatewayTLS
 import JWTAuthentication
 import Logging
 import MeshProtocol
@@ -13,11 +14,14 @@ import NodeAssembly
 import RecordedTraces
 import Synchronization
 import TestAids
+import TestCertificates
 
 /// A single node or a cluster, in this process. The nodes use real storage, HTTP, replication and consensus.
 /// Only the actors' clock is virtual.
 final class Deployment {
     static let operatorToken = String(repeating: "0123456789abcdef", count: 4)
+    /// The certificate of every node's TLS port.
+    static let identity = Result { try TestCertificate() }
     private static let clusterPartitions = 4
 
     private enum Process {
@@ -77,6 +81,15 @@ final class Deployment {
     var partitionCount: Int { isCluster ? Self.clusterPartitions : 256 }
     /// The client ports of the running nodes.
     var ports: [Int] { slots.filter { $0.running != nil }.map(\.port) }
+    var securePorts: [Int] {
+        slots.compactMap { slot in
+            switch slot.running?.process {
+            case .single(let node): node.securePort
+            case .member(let node): node.securePort
+            case nil: nil
+            }
+        }
+    }
     var tracers: [RecordingTracer] { slots.filter { $0.running != nil }.compactMap(\.tracer) }
     /// The first fatal error that a node has reported.
     var failure: String? { failures.first.withLock { $0 } }
@@ -131,6 +144,10 @@ final class Deployment {
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock
+        let identity = try Self.identity.get()
+        configuration.gateway.secure = .init(
+            host: "127.0.0.1", port: 0,
+            certificate: try ServerCertificate(chain: identity.file, key: identity.keyFile))
         (configuration.settings.tracer, configuration.gateway.tracer) = (slot.tracer, slot.tracer)
         configuration.diskReserveBytes = diskReserveBytes
         if registry == nil { configuration.mcpKinds = ["subject"] }

@@ -2,10 +2,12 @@ import ActorHost
 import ApusIdentifiers
 import ArgumentParser
 import ClientProtocol
+import ClientRouting
 import Foundation
 import HTTPRequests
 import NIOHTTP1
 import OperatorCommands
+import TestCertificates
 
 /// An HTTP response.
 struct Response: CustomStringConvertible {
@@ -42,6 +44,8 @@ final class World {
     var crashDelay: Duration?
     /// If set, `send` adds it to its requests.
     var traceparent: String?
+    /// Whether requests go to the TLS ports.
+    var usesTLS = false
     private var requestCount = 0
 
     init(_ deployment: Deployment, isReference: Bool) {
@@ -155,8 +159,10 @@ final class World {
     /// Requests go to the running nodes in turn.
     private func nextCaller(_ token: String) -> HTTPCaller {
         requestCount += 1
-        let ports = deployment.ports
-        return HTTPCaller(host: "127.0.0.1", port: ports[requestCount % ports.count], token: token)
+        let ports = usesTLS ? deployment.securePorts : deployment.ports
+        let address = NodeAddress(
+            host: "127.0.0.1", port: ports[requestCount % ports.count], isSecure: usesTLS)
+        return HTTPCaller(address, token: token, caFile: try? Deployment.identity.get().file)
     }
 
     /// Runs the `apus` command in this process.

@@ -1,0 +1,62 @@
+/// Decides which pages of a partition a backup must store, given the previous backup.
+///
+/// At least half of every pack that a backup uses is in use, so a backup occupies at most twice its size,
+/// and deleted data disappears when the older backups do. Small packs are merged to bound their number.
+struct PackPlan {
+    /// The number of packs below half of the maximum size that a backup takes over from the previous one.
+    static let smallPacksMax = 12
+
+    /// The numbers, in the previous index, of the packs that the new index lists first.
+    let keptPacks: [Int]
+    /// For each new pack, the page numbers of its contents.
+    private(set) var newPacks: [[Int]] = []
+    private(set) var index = PageIndex()
+
+    /// - Parameters:
+    ///   - pages: The digest of each page.
+    ///   - previous: The index of the previous backup, which can be empty.
+    ///   - isIntact: Whether a pack of the previous index still exists.
+    ///   - packPagesMax: The size of a full pack.
+    init(
+        pages: [PageDigest], previous: PageIndex, isIntact: (Int) -> Bool,
+        packPagesMax: Int = PageIndex.packPagesMax
+    ) {
+        let wanted = Set(pages)
+        var reusable: [PageDigest: PageIndex.Page] = [:]
+        for page in previous.pages where wanted.contains(page.digest) { reusable[page.digest] = page }
+        var used = [Int](repeating: 0, count: previous.packSizes.count)
+        for page in reusable.values { used[page.pack] += 1 }
+
+        let candidates = used.indices.filter { 2 * used[$0] >= previous.packSizes[$0] && isIntact($0) }
+        var small = candidates.filter { 2 * previous.packSizes[$0] < packPagesMax }
+            .sorted { (used[$0], $0) > (used[$1], $1) }
+        var merged: Set<Int> = []
+        if small.count > Self.smallPacksMax {
+            // Merging only packs that at least double keeps the cost of each page logarithmic.
+            var written = wanted.count - candidates.reduce(0) { $0 + used[$1] }
+            while let pack = small.last, small.count > Self.smallPacksMax || used[pack] <= written {
+                merged.insert(small.removeLast())
+                written += used[pack]
+            }
+        }
+        keptPacks = candidates.filter { !merged.contains($0) }
+
+        let renumbered = Dictionary(uniqueKeysWithValues: zip(keptPacks, 0...))
+        var stored = reusable.compactMapValues { page in
+            renumbered[page.pack].map { PageIndex.Page(digest: page.digest, pack: $0, slot: page.slot) }
+        }
+        for (number, digest) in pages.enumerated() {
+            let page = stored[digest] ?? append(number, digest, packPagesMax: packPagesMax)
+            stored[digest] = page
+            index.pages.append(page)
+        }
+        index.packSizes = keptPacks.map { previous.packSizes[$0] } + newPacks.map(\.count)
+    }
+
+    private mutating func append(_ number: Int, _ digest: PageDigest, packPagesMax: Int) -> PageIndex.Page {
+        if newPacks.last?.count ?? packPagesMax == packPagesMax { newPacks.append([]) }
+        let pack = newPacks.count - 1
+        newPacks[pack].append(number)
+        return PageIndex.Page(digest: digest, pack: keptPacks.count + pack, slot: newPacks[pack].count - 1)
+    }
+}

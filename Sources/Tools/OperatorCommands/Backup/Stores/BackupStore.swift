@@ -1,0 +1,40 @@
+import Foundation
+
+/// Storage for the files of a backup folder. Names are relative paths, such as `parts/7-00ff.pages`.
+protocol BackupStore: Sendable {
+    /// The path or URL of the backup folder.
+    var location: String { get }
+    /// A local directory that has room for a few partitions while a backup is created.
+    var scratchDirectory: String { get }
+
+    /// Creates the backup folder if it does not exist.
+    func create() async throws(OperatorFailure)
+
+    /// Returns a file or a non-empty range of it, or `nil` if the file does not exist.
+    func read(_ name: String, range: Range<Int>?) async throws(OperatorFailure) -> [UInt8]?
+
+    /// Creates or replaces a file atomically. The file is durable after `sync`.
+    func write(_ bytes: [UInt8], to name: String) async throws(OperatorFailure)
+
+    /// Makes earlier writes in a directory durable.
+    func sync(_ directory: String) async throws(OperatorFailure)
+
+    /// Returns the files in a directory by their names within it. The empty string is the backup folder.
+    func list(_ directory: String) async throws(OperatorFailure) -> [String: StoredFile]
+
+    /// Deletes a file if it exists.
+    func delete(_ name: String) async throws(OperatorFailure)
+}
+
+extension BackupStore {
+    func read(_ name: String) async throws(OperatorFailure) -> [UInt8]? { try await read(name, range: nil) }
+
+    /// The full path or URL of a file, for messages.
+    func path(_ name: String) -> String { location + "/" + name }
+}
+
+/// An entry of a directory listing.
+struct StoredFile: Sendable, Equatable {
+    var bytes: Int
+    var modified: Date
+}

@@ -1,0 +1,92 @@
+import ApusHTTP
+import Crypto
+import Foundation
+
+/// Builds the requests for one bucket, and signs them with AWS Signature Version 4.
+struct S3Signer: Sendable {
+    private let credentials: S3Credentials
+    private let region: String
+    private let scheme: String
+    private let host: String
+    /// The path of the bucket, without a trailing slash.
+    private let root: String
+
+    /// - Parameter endpoint: The URL of an S3-compatible server, or `nil` for Amazon S3.
+    init(
+        bucket: String, endpoint: String?, region: String, credentials: S3Credentials
+    ) throws(OperatorFailure) {
+        guard region.wholeMatch(of: /[A-Za-z0-9_-]+/) != nil else {
+            throw .ended("\"\(region)\" is not a valid S3 region; expected a name such as eu-west-1")
+        }
+        (self.credentials, self.region) = (credentials, region)
+        guard let endpoint else {
+            let service = "s3.\(region).amazonaws.com" + (region.hasPrefix("cn-") ? ".cn" : "")
+            // Amazon's wildcard certificate covers only one label.
+            let isLabel = bucket.wholeMatch(of: /[a-z0-9-]+/) != nil
+            (scheme, host, root) =
+                isLabel ? ("https", "\(bucket).\(service)", "") : ("https", service, "/" + bucket)
+            return
+        }
+        guard let url = URLComponents(string: endpoint), let scheme = url.scheme?.lowercased(),
+            ["http", "https"].contains(scheme), let name = url.encodedHost?.lowercased(), !name.isEmpty,
+            url.user == nil, url.query == nil
+        else { throw .ended("the S3 endpoint is not a valid URL; expected https://HOST or http://HOST:PORT") }
+        self.scheme = scheme
+        host = name + (url.port.map { $0 == (scheme == "https" ? 443 : 80) ? "" : ":\($0)" } ?? "")
+        root = (url.path.split(separator: "/") + [bucket[...]]).map { "/" + $0 }.joined()
+    }
+
+    /// The server's URL, for messages.
+    var endpoint: String { "\(scheme)://\(host)" }
+
+    /// - Parameter key: The key of an object, or `nil` for a request to the bucket.
+    func request(
+        _ method: String, key: String?, query: [String: String] = [:], headers: [String: String] = [:],
+        body: [UInt8] = [], at time: Date
+    ) -> HTTPCall {
+        let path = Self.escape(key.map { root + "/" + $0 } ?? (root.isEmpty ? "/" : root), keeping: "/")
+        let query = query.sorted { $0.key < $1.key }.map { "\($0.key)=\(Self.escape($0.value))" }
+            .joined(separator: "&")
+        let stamp = Date.ISO8601FormatStyle(dateSeparator: .omitted, timeSeparator: .omitted).format(time)
+        let bodyHash = SHA256.hash(data: body).hex
+        var headers = headers
+        headers["host"] = host
+        headers["x-amz-date"] = stamp
+        headers["x-amz-content-sha256"] = bodyHash
+        headers["x-amz-security-token"] = credentials.sessionToken
+
+        let sorted = headers.sorted { $0.key < $1.key }
+        let names = sorted.map(\.key).joined(separator: ";")
+        let canonical =
+            [method, path, query] + sorted.map { "\($0.key):\($0.value)" } + ["", names, bodyHash]
+        let scope = [String(stamp.prefix(8)), region, "s3", "aws4_request"]
+        let text: [String] = [
+            "AWS4-HMAC-SHA256", stamp, scope.joined(separator: "/"),
+            SHA256.hash(data: Array(canonical.joined(separator: "\n").utf8)).hex,
+        ]
+        let signature = (scope + [text.joined(separator: "\n")])
+            .reduce(Array("AWS4\(credentials.secret)".utf8)) { key, message in
+                Array(
+                    HMAC<SHA256>.authenticationCode(for: Array(message.utf8), using: SymmetricKey(data: key)))
+            }
+        headers["authorization"] = """
+            AWS4-HMAC-SHA256 Credential=\(credentials.keyID)/\(text[2]), SignedHeaders=\(names), \
+            Signature=\(signature.hex)
+            """
+        return HTTPCall(
+            method, endpoint + path + (query.isEmpty ? "" : "?" + query), headers: headers, body: body)
+    }
+
+    private static func escape(_ text: String, keeping extra: String = "") -> String {
+        text.utf8.map { byte in
+            let character = Character(Unicode.Scalar(byte))
+            let isKept = character.isLetter || character.isNumber || ("-._~" + extra).contains(character)
+            return byte < 128 && isKept ? String(character) : "%" + [byte].hex.uppercased()
+        }.joined()
+    }
+}
+
+extension Sequence<UInt8> {
+    /// The bytes as lowercase hexadecimal digits.
+    var hex: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+}

@@ -1,0 +1,55 @@
+import Apus
+import ApusClient
+import ApusIdentifiers
+import ClientProtocol
+import TestCertificates
+
+/// Actions over HTTPS and secure WebSockets, which take effect once, as they do over plain text.
+struct SecureClients: Feature {
+    enum Operation: Codable { case https(Int), webSocket(Int) }
+
+    private var expected: [Int] = []
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let id = dice.id()
+        return dice.pick([.https(id), .webSocket(id)])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        switch operation {
+        case .https(let id):
+            actor.world.usesTLS = true
+            defer { actor.world.usesTLS = false }
+            if try await actor.call(Self.self, operation) { expected.append(id) }
+        case .webSocket(let id):
+            guard actor.acceptsActions, !actor.isParked,
+                let address = ActorAddress(path: "subject/\(actor.key)")
+            else { return }
+            var configuration = ClientConfiguration()
+            configuration.accessToken = Deployment.operatorToken
+            configuration.caFile = try Deployment.identity.get().file
+            // The nodes advertise their plain-text ports, so this node must forward the request.
+            let ports = actor.deployment.securePorts
+            let client = try ApusConnection(
+                nodes: ["wss://127.0.0.1:\(ports[id % ports.count])"], configuration: configuration)
+            let input = Payload(try Call(Self.self, operation).json)
+            var failure: ClientError?
+            do { _ = try await client.call(address, "perform", input) } catch { failure = error }
+            await client.close()
+            try verify(failure == nil, "an action runs over a secure WebSocket", "\(failure as Any)")
+            expected.append(id)
+        }
+    }
+
+    func check(_ actor: TestActor) async throws {
+        try verify(
+            actor.list(Self.name) == expected, "an action over TLS takes effect once",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        switch operation {
+        case .https(let id), .webSocket(let id): turn.append(id, to: name)
+        }
+    }
+}

@@ -1,0 +1,74 @@
+import ApusIdentifiers
+import ClientProtocol
+import Testing
+
+@testable import ClientRouting
+
+@Suite("A client with TLS") struct RoutingTLSTests {
+    @Test(
+        arguments: [
+            ("a:1", "http://a:1"), (" HTTPS://a:1/\n", "https://a:1"), ("wss://a", "https://a:443"),
+            ("ws://a", "http://a:80"), ("https://[::1]", "https://[::1]:443"), ("[::1]:2", "http://[::1]:2"),
+            ("a", nil), ("https://", nil), ("https://a:", nil), ("https://a/b", nil), ("https://u@a:1", nil),
+            ("ftp://a:1", nil), ("http://https://a:1", nil), ("https://a:65536", nil),
+        ] as [(String, String?)])
+    func addresses(text: String, url: String?) {
+        let address = NodeAddress(text)
+        #expect(address?.url == url)
+        #expect(address.flatMap { NodeAddress($0.description) } == address)
+    }
+
+    @Test("The client never follows the map or a redirect to a plain-text address")
+    func noDowngrade() throws {
+        var trial = RoutingTrial(["https://n1:1"])
+        trial.connect()
+        let (first, _) = try trial.nextConnection()
+        trial.welcome(first)
+        var map = RoutingTrial.map([2, 3])
+        map.nodes[2].address = "https://n3:1"
+        try trial.tellMap(map, from: first)
+        let forwarded = trial.request(try RoutingTrial.actor(in: 0))
+        #expect(trial.hear(first).contains(.request(forwarded, sequence: 1, epoch: nil)))
+        let entry = RoutingMap.Entry(
+            partition: PartitionID(0), epoch: Epoch(rawValue: 2), revision: 1, owner: NodeID(rawValue: 4))
+        trial.receive(.error(id: forwarded, .redirect(to: entry, at: "n4:1")), from: first)
+        _ = trial.request(try RoutingTrial.actor(in: 1))
+        trial.wait(.seconds(1))
+        #expect(trial.connecting.map(\.address) == ["https://n3:1"])
+    }
+
+    private func rejectNext(_ trial: inout RoutingTrial) throws {
+        let (link, _) = try trial.nextConnection()
+        trial.act { core, now, effects in core.rejected(link, because: "expired", now: now, &effects) }
+    }
+
+    @Test("Requests and subscriptions fail with the cause when TLS fails at every seed")
+    func misconfigured() throws {
+        var trial = RoutingTrial(["https://n1:1", "https://n2:1"])
+        trial.connect()
+        _ = (trial.request(counter("a")), trial.subscribe(counter("a")))
+        try rejectNext(&trial)
+        #expect(trial.answers.isEmpty && trial.failures.isEmpty)
+        try rejectNext(&trial)
+        let failure = try #require(trial.failures.first)
+        #expect(failure.description.hasPrefix("node.tls_failed") && failure.description.hasSuffix("expired"))
+        #expect(trial.answers.count == 1)
+    }
+
+    @Test("After a successful connection, a bad certificate is an outage that requests wait out")
+    func outage() throws {
+        var trial = RoutingTrial(["https://n1:1"])
+        trial.connect()
+        let (first, _) = try trial.nextConnection()
+        trial.welcome(first)
+        let id = trial.request(counter("a"))
+        trial.lose(first)
+        trial.wait(.seconds(1))
+        try rejectNext(&trial)
+        trial.wait(.seconds(2))
+        let (third, _) = try trial.nextConnection()
+        trial.welcome(third)
+        #expect(trial.answers.isEmpty)
+        #expect(trial.hear(third).contains(.request(id, sequence: 1, epoch: nil)))
+    }
+}

@@ -1,0 +1,42 @@
+import Foundation
+import Testing
+
+/// Cryptographic libraries take minutes to compile, so only the products that need them may depend on them.
+@Suite("Optional dependencies stay optional")
+struct DependencyTests {
+    /// The constants of Package.swift that name such libraries.
+    private static let slow: Set = ["nioSSL", "httpClient", "jwtKit", "crypto"]
+
+    /// Returns all words in the declarations of these targets and of their dependencies.
+    private func words(from roots: [String], withTraits: Bool) throws -> Set<String> {
+        var package = try #require(try Repository.sources().first { $0.path == "Package.swift" }).text
+        if !withTraits {
+            package.replace(
+                /withTLS\("\w+"\)|\.target\(name: "\w+", condition: [^)]*\)\)|\bjwtKit\b/, with: "")
+        }
+        var (found, pending) = (Set(roots), roots)
+        // A declaration starts at an indentation of 8, and its dependencies end at the first `]`.
+        let makers = /\n {8}\w+\(\s*"(\w+)"([^\]\n]*(?:\n {12}[^\]\n]*)*)/
+        let declarations = Dictionary(package.matches(of: makers).map { (String($0.1), $0.2) }) { first, _ in
+            first
+        }
+        while let target = pending.popLast() {
+            for match in declarations[target]?.matches(of: /\w+/) ?? []
+            where found.insert(String(match.0)).inserted { pending.append(String(match.0)) }
+        }
+        return found
+    }
+
+    @Test func testingAnActorCompilesNoCryptographicLibrary() throws {
+        let words = try words(from: ["Apus", "ApusTesting"], withTraits: true)
+        #expect(words.isSuperset(of: ["NodeTransport", "CApusSQLite"]))
+        #expect(words.intersection(Self.slow) == [])
+    }
+
+    @Test func theTraitsControlTheLibrariesOfNodesAndClients() throws {
+        for roots in [["ApusNode"], ["ApusClient", "ApusClientTLS"]] {
+            #expect(try words(from: roots, withTraits: true).contains("nioSSL"))
+            #expect(try words(from: roots, withTraits: false).intersection(Self.slow) == [])
+        }
+    }
+}

@@ -1,0 +1,85 @@
+import ApusHTTP
+import ArgumentParser
+import Foundation
+import Testing
+
+@testable import OperatorCommands
+
+/// None of these tests sends a request.
+@Suite("S3 URLs, credentials and listings")
+struct S3SettingsTests {
+    private static let key = ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret\n"]
+
+    private func request(_ url: String, _ environment: [String: String]) throws -> HTTPCall {
+        let folder = try S3Options.parse([]).folder(
+            at: url, environment: environment.merging(Self.key) { $1 })
+        let store = try #require(folder.store as? S3Store)
+        return store.signer.request("GET", key: store.folder.key("f"), at: Date(timeIntervalSince1970: 0))
+    }
+
+    @Test(
+        arguments: [
+            ("s3://bucket", [:], "https://bucket.s3.us-east-1.amazonaws.com/f"),
+            (
+                " S3://bucket//a b/ ", ["AWS_REGION": "eu-west-1"],
+                "https://bucket.s3.eu-west-1.amazonaws.com/a%20b/f"
+            ),
+            ("s3://my.bucket/a", ["AWS_REGION": ""], "https://s3.us-east-1.amazonaws.com/my.bucket/a/f"),
+            ("s3://bucket/a", ["AWS_ENDPOINT_URL": "http://[::1]:9000/"], "http://[::1]:9000/bucket/a/f"),
+            ("s3://bucket", ["AWS_ENDPOINT_URL_S3": "https://S3.test:443/v1"], "https://s3.test/v1/bucket/f"),
+        ] as [(String, [String: String], String)])
+    func urls(location: String, environment: [String: String], expected: String) throws {
+        #expect(try request(location, environment).url == expected)
+    }
+
+    @Test func aSessionTokenIsSentAndSigned() throws {
+        let headers = try request("s3://bucket", ["AWS_SESSION_TOKEN": "token"]).headers
+        #expect(headers["x-amz-security-token"] == "token")
+        #expect(headers["authorization"]?.contains(";x-amz-security-token,") == true)
+    }
+
+    @Test(
+        arguments: [
+            ("s3://", key, "no valid bucket"), ("s3://id:password@bucket", key, "no valid bucket"),
+            ("s3://localhost:9000/bucket", key, "--s3-endpoint"), ("s3://bucket/../a", key, "segments"),
+            ("s3://bucket", [:], "no S3 credentials"),
+            ("s3://bucket", ["AWS_ACCESS_KEY_ID": "id"], "AWS_SECRET_ACCESS_KEY is not"),
+            ("s3://bucket", key.merging(["AWS_ENDPOINT_URL": "localhost:9000"]) { $1 }, "http://HOST:PORT"),
+            ("s3://bucket", key.merging(["AWS_REGION": "a.test/"]) { $1 }, "not a valid S3 region"),
+        ] as [(String, [String: String], String)])
+    func invalidSettings(location: String, environment: [String: String], cause: String) throws {
+        let options = try S3Options.parse([])
+        let failure = #expect(throws: OperatorFailure.self) {
+            try options.folder(at: location, environment: environment)
+        }
+        #expect(failure?.description.contains(cause) == true)
+        #expect(failure?.description.contains("password") == false)
+    }
+
+    @Test func aCredentialsFileOverridesTheEnvironment() throws {
+        let file = NSTemporaryDirectory() + "apus-credentials-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: file) }
+        let lines = [
+            "\u{FEFF}[default]", "aws_access_key_id=a", "aws_secret_access_key = b=", "[backup] ",
+            "# aws_session_token = old", "AWS_ACCESS_KEY_ID = c", "aws_secret_access_key = d",
+        ]
+        try Data(lines.joined(separator: "\r\n").utf8).write(to: URL(filePath: file))
+        #expect(try S3Credentials.load(file: file, environment: Self.key) == .init(keyID: "a", secret: "b="))
+        let environment = ["AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": "backup"]
+        #expect(try S3Credentials.load(file: nil, environment: environment) == .init(keyID: "c", secret: "d"))
+    }
+
+    @Test func anIncompleteListingIsRejected() {
+        let text = """
+            <ListBucketResult><IsTruncated>true</IsTruncated><Contents><Key>p/a&amp;&#x62;</Key>\
+            <LastModified>1970-01-01T00:01:00.000Z</LastModified><Size>7</Size></Contents>\
+            <NextContinuationToken>x&lt;</NextContinuationToken></ListBucketResult>
+            """
+        let listing = S3Listing(Array(text.utf8))
+        #expect(listing?.files == ["a&b": StoredFile(bytes: 7, modified: Date(timeIntervalSince1970: 60))])
+        #expect(listing?.next == "x<")
+        for broken in [String(text.dropLast()), text.replacing("NextCont", with: ""), "<html>OK</html>"] {
+            #expect(S3Listing(Array(broken.utf8)) == nil)
+        }
+    }
+}
