@@ -63,7 +63,8 @@ def rejection(request: Request, body: bytes) -> tuple[int, str] | None:
     if request.method == "PUT" and re.fullmatch(r"/backups/full/.*\.json", request.path):
         return 403, "AccessDenied"
     name = f"{request.method} {request.path}"
-    if request.path.startswith("/backups/flaky/") and next(flaky_requests) % 5 == 0 and name not in failed_once:
+    is_flaky = request.path.startswith("/backups/flaky/")
+    if is_flaky and next(flaky_requests) % 5 == 0 and name not in failed_once:
         failed_once.add(name)
         return 503, "SlowDown"
     return None

@@ -3,7 +3,7 @@ import NIOCore
 /// The client side of TLS, which `ApusClientTLS` implements.
 ///
 /// `ApusTesting` needs the client but must not compile a TLS library. `NodeDialer` therefore finds the
-/// implementation at run time, if the program links it (internals/decisions/0032-optional-tls.md).
+/// implementation at run time, if the program links it (internals/decisions/0034-optional-tls.md).
 package protocol ClientTLS: AnyObject, Sendable {
     /// - Parameter caFile: A PEM file of trusted certificate authorities, or `nil` for the system's.
     init(caFile: String?) throws(HTTPFailure)

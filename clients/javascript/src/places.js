@@ -36,9 +36,10 @@ export class Places {
     return place
   }
 
-  /** Where a node itself listens; it has no TLS for clients. @param {string} address HOST:PORT */
+  /** The place that a node advertises. @param {string} address HOST:PORT or https://HOST:PORT */
   at(address) {
-    return this.#place({ socket: `ws://${address}/connect`, http: `http://${address}/connect` }, false)
+    const http = `${address.startsWith("https://") ? "" : "http://"}${address}/connect`
+    return this.#place({ socket: http.replace("http", "ws"), http }, false)
   }
 
   /**
