@@ -58,7 +58,9 @@ extension NodeConfiguration {
         var gateway = gateway.telling(of: kinds)
         gateway.audit = AuditTrail(path: dataDirectory + "/audit.jsonl", logger: logger)
         gateway.webhooks = try WebhookRoute.all(of: kinds, logger: logger)
-        for name in [host, cluster?.advertisedClients?.host, cluster?.advertisedMesh?.host] {
+        for name in [
+            host, gateway.secure?.host, cluster?.advertisedClients?.host, cluster?.advertisedMesh?.host,
+        ] {
             if let name { gateway.access.hosts.allow(name) }
         }
         for kind in kinds {

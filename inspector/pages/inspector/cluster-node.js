@@ -9,12 +9,13 @@ export const isWell = ({ state, gossip }) => state === "up" && ["self", "alive"]
 export function drawNode(node, isTeller, now) {
   const { state, gossip, clientAddress, zone } = node
   const seems = state === "up" && !isWell(node) ? ` (${gossip})` : ""
+  const origin = `${clientAddress}`.startsWith("https://") ? clientAddress : `http://${clientAddress}`
   return [
     h("h2", h("span.icon", { class: isWell(node) ? "ended" : "failed" }, isWell(node) ? "●" : "✕"),
       ` Node ${node.node}`, isTeller && h("small", " (this node)"),
       node.draining && h("small", " draining")),
     h("p.quiet", `${state}${seems} for ${since(node.since, now)}, `,
-      state === "up" ? h("a", { href: `http://${clientAddress}/#/cluster` }, clientAddress) : clientAddress,
+      state === "up" ? h("a", { href: `${origin}/#/cluster` }, clientAddress) : clientAddress,
       zone && `, zone ${zone}`, node.consensus === "voter" && ", voter"),
     h("p", `Partitions: ${count(node.owns)} owned, ${count(node.inSync)} in sync`,
       node.learns > 0 && `, ${count(node.learns)} catching up`),
