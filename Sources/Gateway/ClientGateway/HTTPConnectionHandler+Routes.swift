@@ -128,7 +128,9 @@ extension HTTPConnectionHandler {
         else { return answer(HTTPAnswer(ActorError(.routeNotFound, "no kind declares this webhook"))) }
         let query = raw.head.uri.drop { $0 != "?" }
         let request = raw.request(target: webhook.path + query, body: exchange.body)
-        fetch { (service) throws(ActorError) in try await webhook.deliver(request, to: service) }
+        fetch { [gateway] (_) throws(ActorError) in
+            try await webhook.deliver(request, submit: gateway.requests.submit)
+        }
     }
 
     /// Ends a request whose token has expired or been revoked. A short request gets until the next check.

@@ -337,6 +337,7 @@ extension ActorError.Code {
         databaseStatement, databaseConstraint, databaseRefused, databaseLimit, databaseValue, databaseEnded,
         databaseUnavailable, databaseDamaged, malformedRequest, routeNotFound, methodNotAllowed,
         idempotencyKeyReused, deadlineExceeded, outcomeUnknown, requestTimeout, headTooLarge, foreignOrigin,
+        foreignHost, unsupportedEncoding, invalidSignature, webhookUnconfigured,
         upgradeRequired, versionNotSupported, sessionExpired, tooManySubscriptions, tooManyWaiting,
         unauthenticated, forbidden, rateLimited, unknownAccessToken, authenticationDisabled,
         tokensUnsupported, tooManyTokens, tokenChangeRefused, nodeOverloaded, nodeStopping, nodeStarting,

@@ -134,7 +134,10 @@ struct CallerIdentityTests {
             }
             #expect(try await waiting.takeAnswer().status == 401)
             #expect(try await idle.takeClose().code == 1008)
-            while try await listening.takeLine() != "0" {}
+            var stream: [UInt8] = []
+            while !stream.suffix(7).elementsEqual("\r\n0\r\n\r\n".utf8) {
+                stream += try await listening.take(1)
+            }
             #expect(try await ask(running, token).status == 401)
             #expect(try await ask(running, other).status < 300)
         }

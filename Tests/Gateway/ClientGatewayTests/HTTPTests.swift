@@ -171,7 +171,7 @@ import Testing
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let head = try await http.ask("HEAD", "/healthz", headers: ["x-request-id: mine-7"])
-            #expect(head.status == 200 && head.headers["content-length"] == "15")
+            #expect(head.status == 200 && head.headers["content-length"] == "35")
             #expect(head.headers["x-request-id"] == "mine-7")
             let patched = try await http.ask("PATCH", "/actors/counter/a")
             #expect(patched.status == 405 && patched.headers["allow"] == "GET, HEAD, PUT, DELETE")

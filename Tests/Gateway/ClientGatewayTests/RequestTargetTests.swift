@@ -32,10 +32,10 @@ struct RequestTargetTests {
             + "sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
         try await RunningGateway.with(configuration) { (running) async throws in
             for host in allowed {
-                #expect(try await status(running, "/actors", host: host) == 200, "\(host)")
+                #expect(try await status(running, "/status", host: host) == 200, "\(host)")
             }
             for host in foreign {
-                for path in ["/actors", "/audit", "/"] {
+                for path in ["/status", "/audit", "/"] {
                     #expect(try await status(running, path, host: host) == 403, "\(host)")
                 }
                 #expect(try await status(running, "/connect", host: host, upgrade) == 403)
@@ -47,16 +47,16 @@ struct RequestTargetTests {
     @Test func aNodeWithTokensAcceptsAnyName() async throws {
         try await AccessMatrixTests.with { (running, _) async throws in
             let token = "authorization: Bearer \(AccessMatrixTests.operatorToken)\r\n"
-            #expect(try await status(running, "/actors", host: "any.example", token) == 200)
+            #expect(try await status(running, "/status", host: "any.example", token) == 200)
         }
     }
 
     @Test func anAbsoluteTargetReplacesTheHostHeader() async throws {
         try await RunningGateway.with { (running) async throws in
             #expect(
-                try await status(running, "HTTP://localhost:1/actors?limit=1", host: "evil.example") == 200)
+                try await status(running, "HTTP://localhost:1/audit?limit=1", host: "evil.example") == 200)
             #expect(try await status(running, "http://localhost", host: "localhost") == 200)
-            #expect(try await status(running, "http://evil.example/actors", host: "localhost") == 403)
+            #expect(try await status(running, "http://evil.example/status", host: "localhost") == 403)
         }
     }
 

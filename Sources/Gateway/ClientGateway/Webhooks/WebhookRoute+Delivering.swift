@@ -5,8 +5,10 @@ import ClientProtocol
 extension WebhookRoute {
     /// Verifies a request, and stores its message in the actor's queue.
     /// - Returns: the response body, once the message is durable.
-    package func deliver(_ raw: RawRequest, to service: any ActorService) async throws(ActorError) -> Payload
-    {
+    package func deliver(
+        _ raw: RawRequest,
+        submit: (ActorRequest, @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) -> RequestToken
+    ) async throws(ActorError) -> Payload {
         try scheme?.verify(raw, now: AuditTrail.now / 1_000_000)
         let handled: Message?
         do { handled = try await handle(raw) } catch { throw error as? ActorError ?? .internalError }
@@ -23,7 +25,7 @@ extension WebhookRoute {
                 acknowledged: 0))
         request.context = RequestContext(name: "webhook:\(name)")
         let result = await withUnsafeContinuation { continuation in
-            service.submit(request) { continuation.resume(returning: $0) }
+            _ = submit(request) { continuation.resume(returning: $0) }
         }
         guard case .accepted(let id) = try result.get() else { throw .internalError }
         return Payload(#"{"id":\#(id)}"#)
