@@ -8,6 +8,21 @@ import StoreInMemory
 import Testing
 import TimeAndChance
 
+extension HeldHost {
+    /// Advances the clock, and waits for the sweeps that have become due.
+    fileprivate func pass(_ time: Duration) async {
+        await settle()
+        clock.advance(by: time)
+        var activity = await host.activity()
+        while activity.isBusy { activity = await host.activity() }
+    }
+
+    fileprivate func wakeCount() async -> Double? {
+        let figures = await host.figures()
+        return figures.first { $0.name == "apus_actor_wakes_total" }?.value
+    }
+}
+
 struct DiskUseTests {
     private static let add = ActorRequest.Operation.action("add", input: Payload(Array("1".utf8)))
     private static let count = ActorRequest.Operation.action("count", input: .null)
@@ -52,32 +67,24 @@ struct DiskUseTests {
     @Test func expiredKeysOfAHibernatedActorAreDeletedWithoutWakingIt() async throws {
         let node = try HeldHost(idle: .seconds(1))
         let partition = node.store.identity.ring.partition(of: node.address)
-        func pass(_ time: Duration) async {
-            await node.settle()
-            node.clock.advance(by: time)
-            while await node.host.activity().isBusy { await node.settle() }
-        }
         func storedKeys() throws -> [[UInt8]] {
             let actor = try #require(node.store.actor(at: node.address, in: partition))
             return node.store.items(of: actor.id, in: partition, space: .deduplication).map(\.id)
-        }
-        func wakes() async -> Double? {
-            await node.host.figures().first { $0.name == "apus_actor_wakes_total" }?.value
         }
         // More than one page of the sweep.
         for number in 0..<600 { try node.submit("", Self.add, as: .key("old \(number)")) }
         try node.submit("", Self.add, as: .session(SessionID(high: 1, low: 2), sequence: 1, acknowledged: 0))
         _ = await node.arrivals(601)
-        await pass(.hours(20))
+        await node.pass(.hours(20))
         #expect(try storedKeys().count == 601)
         try node.submit("", Self.add, as: .key("new"))
         _ = await node.arrivals(602)
-        await pass(.minutes(1))
-        let before = await wakes()
-        await pass(.hours(11))
+        await node.pass(.minutes(1))
+        let before = await node.wakeCount()
+        await node.pass(.hours(11))
         #expect(try storedKeys() == [[2] + Array("new".utf8)])
-        await pass(.hours(20))
+        await node.pass(.hours(20))
         #expect(try storedKeys() == [])
-        #expect(await wakes() == before)
+        #expect(await node.wakeCount() == before)
     }
 }

@@ -209,6 +209,8 @@ import TimeAndChance
         try change("parts/0002/state.db") { bytes in
             for index in bytes.indices { bytes[index] = 0xAA }
         }
+        // The write-ahead log has intact copies of all pages that opening reads.
+        try FileManager.default.removeItem(atPath: scratch.sub("crash/parts/0002/state.db-wal"))
         do {
             _ = try PartitionStore.open(.test(scratch.sub("crash"), partitions: 4))
             Issue.record("opened")
