@@ -1,4 +1,5 @@
 import Foundation
+import NIOCore
 import NIOHTTP1
 import Testing
 
@@ -151,7 +152,9 @@ extension ProcessTests {
             try await ProcessFixture.with { fixture in
                 try await SmallDisk.with(fixture.directory + "/disk", options: "size=24m") { disk in
                     let data = disk + "/data"
-                    let process = try await fixture.startNode(data: data)
+                    // With a reserve, the node would reject the requests before the journal fails.
+                    let process = try await fixture.startNode(
+                        data: data, environment: ["APUS_DISK_RESERVE_MIB": "0"])
                     for number in 0..<20 { _ = try await increment(fixture, key: "early-\(number)") }
                     try SmallDisk.fill(disk + "/filler")
                     // Answers until the node fails; from the first failure on there must be no more.
@@ -181,6 +184,50 @@ extension ProcessTests {
                     try await fixture.startNode(data: data)
                     // The request without an answer is asked again, under its key: it counts once.
                     #expect(try await increment(fixture, key: "late-\(acknowledged)") == acknowledged + 1)
+                    try await fixture.killNode()
+                }
+            }
+        }
+
+        @Test(
+            "A nearly full disk rejects new data, and deleting an actor larger than the free space fixes it")
+        func nearlyFullDisk() async throws {
+            try await ProcessFixture.with { fixture in
+                try await SmallDisk.with(fixture.directory + "/disk", options: "size=256m") { disk in
+                    try await fixture.startNode(
+                        data: disk + "/data", environment: ["APUS_DISK_RESERVE_MIB": "40"])
+                    let (port, large) = (try await fixture.port(), "/actors/counter/large")
+                    func expect(
+                        _ status: Int, _ method: HTTPMethod, _ path: String, _ body: String = ""
+                    ) async throws {
+                        let answer = try await client.send(
+                            method, path, body, port: port, within: .seconds(60))
+                        #expect(answer.status == status, "\(method) \(path): \(answer.text)")
+                    }
+                    func awaitWriteStatus(_ status: Int) async throws {
+                        let deadline = ContinuousClock.now + .seconds(120)
+                        while try await client.send(
+                            .POST, "/actors/counter/c/actions/increment", "0", port: port,
+                            within: .seconds(60)
+                        ).status != status {
+                            try #require(ContinuousClock.now < deadline)
+                            try await Task.sleep(for: .milliseconds(50))
+                        }
+                    }
+                    try await expect(200, .PUT, large)
+                    let rows = Array(repeating: "INSERT INTO f VALUES (randomblob(4000000))", count: 12)
+                    for sql in ["CREATE TABLE f(x)"] + rows {
+                        try await expect(
+                            200, .POST, large + "/database/query", #"{"sql":"\#(sql)","write":true}"#)
+                    }
+                    _ = try await fixture.poll(client, "/metrics") {
+                        $0.text.contains("\napus_backlog_bytes 0\n")
+                    }
+                    try SmallDisk.fill(disk + "/filler", leaving: 16 << 20)
+                    try await awaitWriteStatus(507)
+                    try await expect(200, .GET, large)
+                    try await expect(200, .DELETE, large)
+                    try await awaitWriteStatus(200)
                     try await fixture.killNode()
                 }
             }
@@ -245,6 +292,14 @@ enum SmallDisk {
     private static func program(_ name: String) -> String? {
         ["/bin/", "/usr/bin/", "/sbin/", "/usr/sbin/"].map { $0 + name }
             .first { FileManager.default.isExecutableFile(atPath: $0) }
+    }
+
+    /// Creates a file that leaves this many bytes free.
+    static func fill(_ path: String, leaving bytes: Int) throws {
+        let folder = URL(filePath: path).deletingLastPathComponent().path
+        let free = try #require(
+            FileManager.default.attributesOfFileSystem(forPath: folder)[.systemFreeSize] as? NSNumber)
+        try Data(count: free.intValue - bytes).write(to: URL(filePath: path))
     }
 
     /// Takes all room that is left.
