@@ -26,7 +26,8 @@ private struct Team: Registry {
                 model: model,
                 tools: [
                     .turn("think", "") { (_, _: Int) in "More." },
-                    .workflow("wait", "") { (scope, _: Int) in try await scope.sleep("long", for: .days(3)) },
+                    .workflow("wait", "") { (scope, _: Int) in try await scope.sleep("long", for: .minutes(3))
+                    },
                 ])
         }
     }
@@ -53,7 +54,7 @@ struct DelegationTests {
         _ = try await node.client.manager("m").prompt("Go")
         try await node.settle()
         node.crash()
-        try await node.advance(by: .days(4))
+        try await node.advance(by: .minutes(4))
         let exchange = try #require(try await node.client.manager("m").transcript(nil).first)
         #expect(exchange.toolUses.map(\.output) == ["Because."])
         let (total, share) = (exchange.answer.usage, try await node.client.expert("ann").usage())
@@ -73,10 +74,10 @@ struct DelegationTests {
 
     @Test func aSubAgentCannotExceedTheCallersTokens() async throws {
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
-        let options = ChatOptions(totalBudget: Budget(tokens: 600))
+        let options = ChatOptions(totalBudget: Budget(tokens: 100))
         let node = try await node(manager: ScriptedModel(Self.ask, .text("Done.")), expert: expert, options)
         let answer = try await node.client.manager("m").request("Go", from: \.prompts)
-        #expect(answer.status == .failed && answer.error?.contains("600 tokens") == true)
+        #expect(answer.status == .failed && answer.error?.contains("100 tokens") == true)
         // The expert's own budget would allow 20 calls.
         #expect((1..<19).contains(expert.requests.count))
         #expect(answer.usage.attempts == expert.requests.count + 1)

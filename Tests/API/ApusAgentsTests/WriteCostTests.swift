@@ -37,9 +37,9 @@ struct WriteCostTests {
             })
     }
 
-    @Test func aLateMessageWritesNoMoreThanAnEarlyOne() async throws {
+    @Test func theBytesOfAMessageDoNotGrowWithTheConversation() async throws {
         let node = try await TestNode(model: ScriptedModel { _ in .text("Yes.") })
-        let count = ProcessInfo.processInfo.environment["APUS_CHAT_MESSAGES"].flatMap(Int.init) ?? 60
+        let count = ProcessInfo.processInfo.environment["APUS_CHAT_MESSAGES"].flatMap(Int.init) ?? 300
         let store = node.living.life.store
         _ = store.captureRecords()
         var messages: [[String: Int]] = []
@@ -51,6 +51,10 @@ struct WriteCostTests {
         let (early, late) = (medians(messages[4..<15]), medians(messages.suffix(11)))
         let report = late.keys.sorted().map { "\($0): \(early[$0] ?? 0) -> \(late[$0] ?? 0)" }
         print("bytes of messages 10 and \(messages.count - 5): \(report.joined(separator: ", "))")
-        #expect(try #require(late["total"]) < #require(early["total"]) + 500)
+        // A late message also deletes old history and streams, and its numbers have more digits.
+        let deletions = late.filter { $0.key.hasPrefix("delete") }.map { $0.value - (early[$0.key] ?? 0) }
+        let (before, after) = (try #require(early["total"]), try #require(late["total"]))
+        #expect(deletions.reduce(0, +) < before / 20)
+        #expect(after - deletions.reduce(0, +) < before + before / 20)
     }
 }

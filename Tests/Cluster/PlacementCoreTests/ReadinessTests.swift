@@ -21,7 +21,7 @@ struct ReadinessTests {
 
     @Test(arguments: [2, 3])
     func aNodeThatLeftTheInSyncSetsIsReadyAfterItHasCaughtUp(replicas: Int) throws {
-        var fleet = Fleet(nodes: 3, partitions: 12, replicationFactor: replicas)
+        var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: replicas)
         fleet.down(first)
         fleet.hints.awaited = [first]
         fleet.settle()
@@ -34,7 +34,7 @@ struct ReadinessTests {
     }
 
     @Test func aNodeIsNotReadyBeforeThePlannerHasReassignedItsReplicas() throws {
-        var fleet = Fleet(nodes: 3, partitions: 12, replicationFactor: 3)
+        var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: 3)
         fleet.down(first)
         fleet.settle()
         let life = try restart(first, in: &fleet)
@@ -42,7 +42,7 @@ struct ReadinessTests {
     }
 
     @Test func aNodeThatStaysDownDoesNotKeepAnotherFromBecomingReady() throws {
-        var fleet = Fleet(nodes: 3, partitions: 12, replicationFactor: 3)
+        var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: 3)
         fleet.down(second)
         fleet.settle()
         let life = try restart(first, in: &fleet)
@@ -52,7 +52,7 @@ struct ReadinessTests {
     }
 
     @Test func aNodeWithoutReplicasIsReadyAtOnce() throws {
-        var fleet = Fleet(nodes: 3, partitions: 12)
+        var fleet = Fleet(nodes: 3, partitions: 16)
         let node = fleet.join(weight: 0)
         #expect(fleet.map.hasCaughtUp(try #require(fleet.map[node]).life))
     }

@@ -133,6 +133,8 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     func lost(_ loss: GuestLoss, isTurn: Bool) { events.append("lost") }
 
     func report(_ event: RunEvent) {
+        // A measurement is not a change of the run.
+        if case .attemptEnded = event { return }
         events.append(String("\(event)".prefix { $0 != "(" }))
         if case .waitBegan = event { arm() }
         if case .catchUpReady = event { fireTimer() }
