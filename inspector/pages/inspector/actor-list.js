@@ -34,9 +34,13 @@ export class ActorList extends View {
   begin() {
     this.tick()
     this.tie(() => clearTimeout(this.#typingTimer))
-    ask("status").then(({ kinds }) => { this.#kinds = permittedKinds(kinds) }, () => {})
+    ask("status").then(({ kinds }) => { this.#kinds = kinds }, () => {}).then(() => this.update())
     ask("actors/attributes").then(({ kinds }) => {
-      this.#attributes = [...new Set(Object.values(kinds).flat().map(({ name }) => name))]
+      // Text attributes come first, because the placeholder names the first one.
+      const all = Object.values(kinds).flat()
+      const texts = all.filter(({ type }) => type === "string" || type === "uuid")
+      this.#attributes = [...new Set([...texts, ...all].map(({ name }) => name))]
+      this.update()
     }, () => {})
   }
 
@@ -73,14 +77,14 @@ export class ActorList extends View {
     const select = (label, value, options, change) => h("select", {
       "aria-label": label, value: value ?? "", onchange: event => this.#set(change(event.target.value)),
     }, options.map(([value, text]) => h("option", { key: value, value }, text)))
-    const kinds = [...new Set([...this.#kinds, query.kind].filter(Boolean))]
+    const kinds = [...new Set([...permittedKinds(this.#kinds), query.kind].filter(Boolean))]
     const age = query.older ? `older=${query.older}` : query.newer ? `newer=${query.newer}` : ""
     const ages = new Map([["", "Any time"],
       ...Object.entries(spans).map(([span, text]) => pair(`newer=${span}`, `Changed in the last ${text}`)),
       ...Object.entries(spans).map(([span, text]) => pair(`older=${span}`, `Unchanged for ${text}`))])
     if (!ages.has(age)) ages.set(age, age.replace("=", " than "))
     const possible = forMany.filter(name => may("operate") && statusesFor(name, filter).length > 0)
-    const hint = `Search by ${[...this.#attributes.slice(0, 2), "key", "step"].join(", ")} or error`
+    const hint = `Search by ${[...this.#attributes.slice(0, 1), "key", "step"].join(", ")} or error`
     return h("div.filter", { role: "search" },
       h("input", {
         type: "search", placeholder: hint, "aria-label": hint, value: query.q ?? "",
@@ -138,7 +142,7 @@ export class ActorList extends View {
   #emptyText(isFiltered) {
     if (isFiltered) return "No actors match. The search needs the start of a key, or a whole attribute value."
     return ["An actor is created by its first call. To create one here, type an address such as ",
-      h("code", `${this.#kinds[0] ?? "kind"}/a`), " in the search field and press Enter."]
+      h("code", `${permittedKinds(this.#kinds)[0] ?? "kind"}/a`), " in the search field and press Enter."]
   }
 
   /**
@@ -150,7 +154,8 @@ export class ActorList extends View {
     if (condition) input.value = ""
     this.#set(condition ?? {})
     if (condition) return
-    if (place && this.#kinds.includes(place.kind ?? "")) location.hash = link(place)
+    const isKind = this.#kinds.length === 0 || this.#kinds.includes(place?.kind ?? "")
+    if (place && isKind) location.hash = link(place)
     else this.#opensMatch = input.value.trim() !== ""
   }
 

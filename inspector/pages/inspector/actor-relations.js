@@ -25,11 +25,11 @@ export class ActorRelations extends View {
   #expanded = new Set()
 
   render() {
-    const { callers = [] } = this.actor
+    const { parent, callers = [] } = this.actor
     const targets = [...new Set((this.entries ?? []).flatMap(entry => entry.to ?? []))]
     return h("div.cards",
       h("section.card", h("h2", "Parents and child runs"), h("ul.family", this.#family())),
-      h("section.card", h("h2", "Called by"), addressList(callers),
+      h("section.card", h("h2", "Called by"), addressList([...new Set([parent ?? [], callers].flat())]),
         callers.length >= callersMax && h("p.notice", `Only the first ${callersMax} callers are stored.`)),
       h("section.card", h("h2", "Calls ", h("small", "in the run's retained history")),
         addressList(targets.slice(-targetsMax)),

@@ -59,8 +59,9 @@ class Inspector extends View {
       h("nav.top", { "aria-label": "Pages" },
         h("a.logo", { href: "#/", "aria-current": current("home") }, "Apus"),
         h("a", { href: "#/cluster", "aria-current": current("cluster") }, "Cluster"),
+        h("button.quiet.search", { onclick: () => this.#search() }, "Search"),
         userBadge(),
-        h("button.quiet", { "aria-label": "Keyboard shortcuts", title: "Keyboard shortcuts",
+        h("button.quiet.help", { "aria-label": "Keyboard shortcuts", title: "Keyboard shortcuts",
           onclick: () => this.#help() }, "?")),
       !client.online && this.#away(),
       h("main", { key: "main" }, h(`${page}-page.page`, {

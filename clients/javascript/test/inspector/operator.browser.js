@@ -56,7 +56,7 @@ const showsKeys = (page, expected) => {
 
 test("axe-core finds no serious problem on the pages with problems, messages and relatives", async () => {
   const views = {
-    "/": "Oldest", "/?attr.customer=cus-4700": "o-1034", "/actors/order/o-1017": "Recover",
+    "/": "at step charge-card", "/?attr.customer=cus-4700": "o-1034", "/actors/order/o-1017": "Recover",
     "/actors/order/o-1000?view=state": "Show events", "/actors/mailer/receipts?view=queues": "o-1011",
     "/actors/shipment/o-1000?view=related": "shipment/o-1000-2",
   }
