@@ -45,6 +45,9 @@ static const unsigned char actor_relations_js[] = {
 static const unsigned char actor_streams_js[] = {
 #embed "pages/inspector/actor-streams.js"
 };
+static const unsigned char apus_actor_session_js[] = {
+#embed "pages/inspector/apus/actor-session.js"
+};
 static const unsigned char apus_actor_js[] = {
 #embed "pages/inspector/apus/actor.js"
 };
@@ -107,6 +110,9 @@ static const unsigned char apus_reply_stream_js[] = {
 };
 static const unsigned char apus_routes_js[] = {
 #embed "pages/inspector/apus/routes.js"
+};
+static const unsigned char apus_search_js[] = {
+#embed "pages/inspector/apus/search.js"
 };
 static const unsigned char apus_session_js[] = {
 #embed "pages/inspector/apus/session.js"
@@ -257,6 +263,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/actor-queues.js", SCRIPT, actor_queues_js),
     PAGE("/inspector/actor-relations.js", SCRIPT, actor_relations_js),
     PAGE("/inspector/actor-streams.js", SCRIPT, actor_streams_js),
+    PAGE("/inspector/apus/actor-session.js", SCRIPT, apus_actor_session_js),
     PAGE("/inspector/apus/actor.js", SCRIPT, apus_actor_js),
     PAGE("/inspector/apus/address.js", SCRIPT, apus_address_js),
     PAGE("/inspector/apus/atlas.js", SCRIPT, apus_atlas_js),
@@ -278,6 +285,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/refusal.js", SCRIPT, apus_refusal_js),
     PAGE("/inspector/apus/reply-stream.js", SCRIPT, apus_reply_stream_js),
     PAGE("/inspector/apus/routes.js", SCRIPT, apus_routes_js),
+    PAGE("/inspector/apus/search.js", SCRIPT, apus_search_js),
     PAGE("/inspector/apus/session.js", SCRIPT, apus_session_js),
     PAGE("/inspector/apus/settings.js", SCRIPT, apus_settings_js),
     PAGE("/inspector/apus/siphash.js", SCRIPT, apus_siphash_js),
