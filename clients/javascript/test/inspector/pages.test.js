@@ -112,7 +112,7 @@ test("keys that come faster than the page is drawn open the actor that they name
 
 test("messages and inputs are typed into fields of their types, or as JSON", async () => {
   await ask(actor("counter/typed"), "PUT")
-  const page = await open("#/actors/counter/typed?view=state")
+  const page = await open("#/actors/counter/typed?view=queues")
   await page.shows("Send a message…")
   const begin = title => page.evaluate(`[...document.querySelectorAll("button")]
     .find(button => button.textContent === "${title}…").click()`)
