@@ -8,6 +8,13 @@ import WorkflowCore
 struct RunEventHandler {
     let actor: LiveActor
 
+    /// Whether storage still has the run as a command such as `resume` left it: running, and due at once. A
+    /// replay that ends at a wait writes no record of its own.
+    private var isStoredAsResumed: Bool {
+        actor.commit.wake == .atOnce && actor.commit.run.status == .running
+            && !actor.commit.run.steering.isEmpty
+    }
+
     func handle(_ event: RunEvent) {
         let (shard, log) = (actor.shard, actor.log)
         switch event {
@@ -35,7 +42,7 @@ struct RunEventHandler {
             actor.arm()
             // A run that only waits after a crash has survived. Recording that keeps the next restart from
             // counting another crash and from waking it.
-            if actor.run.record.crashWakes > 0, actor.run.isWaiting, actor.isAwake {
+            if actor.run.record.crashWakes > 0 || isStoredAsResumed, actor.run.isWaiting, actor.isAwake {
                 actor.deactivation.settle()
             }
         case .catchUpReady: actor.timerFired()

@@ -1,3 +1,4 @@
+import ActorHost
 import Apus
 import ApusClient
 import ApusIdentifiers
@@ -57,7 +58,7 @@ private struct Payment: DurableActor {
 private struct Before: Registry { let invoice = PlainInvoice() }
 private struct Billing: Registry { let invoice = Invoice(), payment = Payment() }
 
-@Suite("Search on a node", .timeLimit(.minutes(3))) final class SearchTests {
+@Suite("Search on a node", .timeLimit(.minutes(3))) final class NodeSearchTests {
     private static let operatorToken = String(repeating: "k", count: 40)
     private let directory = NSTemporaryDirectory() + "apus-search-\(UUID())"
 
@@ -68,7 +69,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
         _ body: (Client<R>, NodeConnection) async throws -> Void
     ) async throws {
         var configuration = NodeConfiguration(dataDirectory: directory, port: 0)
-        configuration.formatVersion = version
+        (configuration.formatVersion, configuration.settings.idleOverride) = (version, .seconds(3_600))
         var settings = ClientConfiguration()
         if needsTokens {
             try configuration.gateway.access.require(operatorToken: Self.operatorToken)
@@ -168,6 +169,22 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
                 try OperatorCommand.parseAsRoot(arguments) as? any AsyncParsableCommand)
             try await command.run()
             #expect(try await keys("status=parked", node) == ["bad-1", "bad-2"])
+        }
+    }
+
+    @Test("A resumed run that only waits is stored as waiting before it hibernates")
+    func resumed() async throws {
+        try await withNode(Billing()) { (client, node) async throws in
+            try await client.payment("good").create()
+            let isWaiting = try await eventually { try await keys("status=waiting", node) == ["good"] }
+            #expect(isWaiting)
+            try await client.payment("good").steer(.pause(reason: ""))
+            try await client.payment("good").steer(.resume)
+            let isCounted = try await eventually {
+                let metrics = String(decoding: try await node.get("/metrics"), as: UTF8.self)
+                return metrics.contains(#"apus_runs{kind="payment",status="waiting"} 1"#)
+            }
+            #expect(isCounted)
         }
     }
 
