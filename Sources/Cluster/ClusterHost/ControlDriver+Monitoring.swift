@@ -44,5 +44,11 @@ extension ControlDriver {
 }
 
 extension FailoverTracker.Cause {
-    fileprivate var phrase: String { self == .unresponsive ? "stopped responding" : rawValue }
+    fileprivate var phrase: String {
+        switch self {
+        case .unresponsive: "stopped responding"
+        case .withdrawn: "left without a handover"
+        case .disconnected, .restarted: rawValue
+        }
+    }
 }

@@ -12,6 +12,8 @@ public struct FailoverTracker: Sendable {
         case disconnected
         /// The owner was still connected, but was declared down because it did not respond.
         case unresponsive
+        /// The owner was still responding, but its shutdown ran out of time or its disk stalled.
+        case withdrawn
         /// The owner's process restarted before it was declared down.
         case restarted
     }
@@ -36,6 +38,9 @@ public struct FailoverTracker: Sendable {
 
     /// How long a report waits for further partitions of the same owner.
     private static let gathering = Duration.seconds(1)
+
+    /// Others declare a connected node down only after a longer silence than this.
+    private static let shortSilence = Duration.seconds(1)
 
     private let me: NodeID
     private var owners: [NodeLife?] = []
@@ -67,7 +72,11 @@ public struct FailoverTracker: Sendable {
     /// Returns `nil` if the owner is still up, and so has handed the partition over.
     private func loss(of owner: NodeLife, in map: ClusterMap, isLinked: Bool, at now: Duration) -> Loss? {
         guard let node = map[owner.node], node.life != owner || !node.isUp else { return nil }
-        let cause: Cause = node.life != owner ? .restarted : isLinked ? .unresponsive : .disconnected
+        let isResponding = lastHeard[owner.node].map { now - $0 < Self.shortSilence } ?? false
+        let cause: Cause =
+            if node.life != owner { .restarted } else if !isLinked { .disconnected } else if isResponding {
+                .withdrawn
+            } else { .unresponsive }
         let contact = cause == .restarted ? lastHeardOnClosedLink[owner.node] : lastHeard[owner.node]
         return Loss(owner: owner, cause: cause, lastContact: contact ?? now, detectedAt: now)
     }

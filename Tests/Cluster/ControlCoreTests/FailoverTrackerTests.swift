@@ -93,6 +93,15 @@ import TimeAndChance
         #expect(failovers.map(\.cause) == [.restarted] && failovers.map(\.duration) == [.seconds(2)])
     }
 
+    @Test mutating func anOwnerThatDeclaresItselfDownIsNotUnresponsive() throws {
+        run(.nodeDown(first, try life(first).incarnation, .reported), at: 10)
+        for id in partitions {
+            try promote(id, to: second, at: 11)
+            tracker.served(id, at: .seconds(11))
+        }
+        #expect(tracker.takeFailovers(at: .seconds(11)).map(\.cause) == [.withdrawn])
+    }
+
     @Test mutating func aHandoverIsNotAFailover() throws {
         for id in partitions {
             try promote(id, to: second, at: 11)
