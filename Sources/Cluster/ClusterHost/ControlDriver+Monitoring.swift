@@ -47,7 +47,7 @@ extension FailoverTracker.Cause {
     fileprivate var phrase: String {
         switch self {
         case .unresponsive: "stopped responding"
-        case .withdrawn: "left without a handover"
+        case .removed: "was declared down while still responding"
         case .disconnected, .restarted: rawValue
         }
     }

@@ -12,8 +12,9 @@ public struct FailoverTracker: Sendable {
         case disconnected
         /// The owner was still connected, but was declared down because it did not respond.
         case unresponsive
-        /// The owner was still responding, but its shutdown ran out of time or its disk stalled.
-        case withdrawn
+        /// The owner was declared down although it still responded to this node: its shutdown ran out of
+        /// time, its disk stalled, or the voters could not reach it.
+        case removed
         /// The owner's process restarted before it was declared down.
         case restarted
     }
@@ -75,7 +76,7 @@ public struct FailoverTracker: Sendable {
         let isResponding = lastHeard[owner.node].map { now - $0 < Self.shortSilence } ?? false
         let cause: Cause =
             if node.life != owner { .restarted } else if !isLinked { .disconnected } else if isResponding {
-                .withdrawn
+                .removed
             } else { .unresponsive }
         let contact = cause == .restarted ? lastHeardOnClosedLink[owner.node] : lastHeard[owner.node]
         return Loss(owner: owner, cause: cause, lastContact: contact ?? now, detectedAt: now)

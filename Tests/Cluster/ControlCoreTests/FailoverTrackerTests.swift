@@ -99,7 +99,7 @@ import TimeAndChance
             try promote(id, to: second, at: 11)
             tracker.served(id, at: .seconds(11))
         }
-        #expect(tracker.takeFailovers(at: .seconds(11)).map(\.cause) == [.withdrawn])
+        #expect(tracker.takeFailovers(at: .seconds(11)).map(\.cause) == [.removed])
     }
 
     @Test mutating func aHandoverIsNotAFailover() throws {
