@@ -7,8 +7,9 @@ struct ErrorPageTests {
     /// The groups in each generated section of the page.
     private static let sections = [
         "actors": ["actor", "internal"], "queues": ["queue", "event", "stream", "outbox", "message"],
-        "schedules": ["schedule"], "databases": ["database"], "requests": ["request", "session"],
-        "access": ["access"], "nodes": ["node", "disk", "backup"], "clusters": ["cluster"],
+        "schedules": ["schedule"], "databases": ["database"],
+        "requests": ["request", "session", "connection"],
+        "access": ["access", "webhook"], "nodes": ["node", "disk", "backup"], "clusters": ["cluster"],
     ]
 
     /// The constants of the catalogue with their comments, by the name of their code.

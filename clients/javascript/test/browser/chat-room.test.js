@@ -1,5 +1,5 @@
 // Examples/ChatRoom in Chromium, against three nodes whose owner is killed repeatedly.
-// APUS_ROOM_KILLS and APUS_ROOM_SECONDS set the number of kills and the time between them.
+// APUS_ROOM_KILLS and APUS_ROOM_SECONDS set the number of kills and the least time between them.
 import assert from "node:assert/strict"
 import { after, before, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
@@ -68,7 +68,7 @@ test("users stay in the room and get each message once while the owner is killed
         .observe(document, { subtree: true, characterData: true, childList: true })`)
   }
 
-  const [open, secret] = [[], []]
+  const [open, secret, killTimes] = [[], [], []]
   let isDone = false
   const chatting = (async () => {
     for (let number = 0; !isDone; number++) {
@@ -83,6 +83,7 @@ test("users stay in the room and get each message once while the owner is killed
       const interval = pause(seconds * 1000)
       const victim = await nodes.owner(new Address("room", "lobby"))
       await nodes.all[victim].stop()
+      killTimes.push(performance.now())
       const latest = `tab ${secret.length}`
       await until("a message arrives after the kill",
         async () => (await eve.evaluate(messages)).includes(latest))
@@ -101,7 +102,8 @@ test("users stay in the room and get each message once while the owner is killed
   for (const page of pages) assert.deepEqual(await page.evaluate("[...rosters]"), ["ada,bob,eve"])
   const identities = list => list.map(({ id, since }) => [id, since])
   assert.deepEqual(identities(await connections()), identities(first), "no connection was replaced")
-  t.diagnostic(`${kills} kills, ${order.length} messages`)
+  const times = killTimes.map(time => Math.round((time - killTimes[0]) / 1000))
+  t.diagnostic(`${order.length} messages; kills after ${times.join(", ")} s`)
 
   await until("bob sees eve typing", async () => {
     await fill(eve, "input", `typing ${Date.now()}`)
