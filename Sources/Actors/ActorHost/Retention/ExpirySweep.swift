@@ -23,6 +23,8 @@ final class ExpirySweep {
     private let shard: Shard
     /// By kind; nil until the partition's items are read.
     private var rules: [String: ExpiryRule]?
+    /// The items of an empty partition, which wait for its first actor so that it needs no file until then.
+    private var unstored: [TurnOperation] = []
     private var upcoming = TimerCore<ActorID>()
     /// The kinds that the current scan has not finished, the current one last.
     private var unscanned: [String] = []
@@ -69,8 +71,14 @@ final class ExpirySweep {
                 policy: shard.kinds[kind]?.retention ?? .forever, start: start, partition: log.id,
                 store: shard.store)
         }
-        if !changes.isEmpty { log.record(changes.map(TurnOperation.ofPartition)) }
+        unstored = changes
+        if log.position > .zero { storeRules() }
         return rules
+    }
+
+    /// Writes the pending items of the partition. Call this after an actor was created.
+    func storeRules() {
+        if !unstored.isEmpty { log.record(exchange(&unstored, with: []).map(TurnOperation.ofPartition)) }
     }
 
     /// When a hibernated actor expires unless it is used again; nil if it does not.

@@ -147,6 +147,7 @@ final class ActorDirectory {
         if actor.slot.actor == nil { occupySlot(with: actor) }
         register(actor)
         newcomers.append(actor.id)
+        log.sweeper.expiry.storeRules()
         shard.counters.creations += 1
     }
 

@@ -41,6 +41,8 @@ package struct ActorDocument: Hashable, Sendable, Decodable {
     package var key: [String]
     package var createdAt: Instant
     package var awake: Bool
+    package var kept: Bool?
+    package var expiresAt: Instant?
     package var state: JSONValue?
     package var input: JSONValue?
     package var attributes: JSONValue?
