@@ -30,7 +30,7 @@ package final class NIOSSLClientTLS: ClientTLS {
         } catch { handshake.fail(error) }
         return handshake.futureResult.flatMap { check.verify(channel) }.flatMapErrorThrowing { error in
             channel.close(promise: nil)
-            if let problem = TLSProblem.describe(error, caFile: nil) { throw HTTPFailure.tls(problem) }
+            if let problem = TLSProblem.describe(error) { throw HTTPFailure.tls(problem) }
             throw HTTPFailure.unreachable("the TLS handshake did not complete: \(HTTPFailure.reason(error))")
         }
     }

@@ -10,10 +10,7 @@ package enum TLSProblem {
         "the server's certificate failed verification: it is not valid for this host"
 
     /// Returns `nil` for other errors, such as a connection that closed during the handshake.
-    /// - Parameters:
-    ///   - error: An error of a client connection.
-    ///   - caFile: The file that the user specified, if any.
-    package static func describe(_ error: any Error, caFile: String?) -> String? {
+    package static func describe(_ error: any Error) -> String? {
         switch error {
         case is HostnameCheck.Failure: return wrongHost
         case let error as NIOSSLExtraError where error == .failedToValidateHostname: return wrongHost
@@ -26,10 +23,14 @@ package enum TLSProblem {
                 ? "the TLS handshake failed: the server does not use TLS on this port"
                 : "the TLS handshake failed: \(text)"
         case NIOSSLError.noSuchFilesystemObject, NIOSSLError.failedToLoadCertificate:
-            return unreadable(caFile)
-        case BoringSSLError.unknownError where caFile != nil: return unreadable(caFile)
+            return unreadable(nil)
         default: return nil
         }
+    }
+
+    /// Returns `nil` if the file contains a certificate.
+    package static func describe(caFile: String) -> String? {
+        (try? NIOSSLCertificate.fromPEMFile(caFile))?.isEmpty == false ? nil : unreadable(caFile)
     }
 
     /// The description of a certificate authority file that is missing or contains no certificate.

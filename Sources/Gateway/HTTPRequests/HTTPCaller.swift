@@ -71,7 +71,11 @@ package struct HTTPCaller: Sendable {
         let failure = HTTPClientFailure(error)
         // A write that fails on a closed connection is not reported as sent, but part of it may have been.
         guard !wasSent, !failure.isClosed else { return .brokenOff(failure.reason) }
-        return TLSProblem.describe(error, caFile: caFile).map(HTTPFailure.tls) ?? .unreachable(failure.reason)
+        // An unusable file has no error of its own in NIOSSL.
+        if address.isSecure, let caFile, let problem = TLSProblem.describe(caFile: caFile) {
+            return .tls(problem)
+        }
+        return TLSProblem.describe(error).map(HTTPFailure.tls) ?? .unreachable(failure.reason)
     }
 
     private var client: HTTPClient {

@@ -37,7 +37,7 @@ package struct HTTPClientFailure {
     package var reason: String {
         guard !isClosed else { return "closed by the peer" }
         if let error = error as? HTTPClientError { return error.shortDescription.lowercased() }
-        if let problem = TLSProblem.describe(error, caFile: nil) { return problem }
+        if let problem = TLSProblem.describe(error) { return problem }
         if case NIOSSLError.handshakeFailed = error { return "the TLS handshake failed: closed by the peer" }
         return HTTPFailure.reason(error)
     }

@@ -9,7 +9,8 @@ struct DependencyTests {
 
     /// Returns all words in the declarations of these targets and of their dependencies.
     private func words(from roots: [String], withTraits: Bool) throws -> Set<String> {
-        var package = try #require(try Repository.sources().first { $0.path == "Package.swift" }).text
+        var package = try String(
+            contentsOf: Repository.root.appending(path: "Package.swift"), encoding: .utf8)
         if !withTraits {
             package.replace(
                 /withTLS\("\w+"\)|\.target\(name: "\w+", condition: [^)]*\)\)|\bjwtKit\b/, with: "")
