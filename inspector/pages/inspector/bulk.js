@@ -97,7 +97,7 @@ function question(name, { total, sample }, typed) {
       !total && h("li", total === 0 ? "The command applies to none of the matching runs." : "Counting…")),
     name === "cancel" && check(typed.rollback, checked => { typed.rollback = checked },
       "Compensate completed steps first"),
-    field("reason", "Reason (stored with each run)"),
+    commands[name].fields.includes("reason") && field("reason", "Reason (stored with each run)"),
     !userName() && field("by", "Your name (stored with each run)"),
   ]
 }

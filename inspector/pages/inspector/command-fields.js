@@ -24,7 +24,7 @@ const limits = { delay: { type: "number", min: 0 }, priority: { type: "number", 
  * @param {(draft: Draft) => void} change
  */
 export function fieldsOf({ fields }, typed, set, names, draft, change) {
-  const wanted = fields.includes("reason") && !userName() ? [...fields, "by"] : fields
+  const wanted = fields.filter(name => name !== "by" || !userName())
   return wanted.map(name => {
     if (name === "body" || name === "input") {
       // Another queue or action has fields of its own.

@@ -42,78 +42,78 @@ export const commands = {
     title: "Pause",
     says: "Interrupts the current attempt without using a retry, and starts no new operations. "
       + "The actor still handles calls and receives messages, and its timers keep running.",
-    fields: ["reason"], fits: going,
+    fields: ["reason", "by"], fits: going,
     perform: (actor, values) => actor.pause(who(values)),
   },
   resume: {
     title: "Resume",
     says: "Continues the run. Timers that expired during the pause fire immediately.",
-    fields: ["reason"], fits: ["paused"],
+    fields: ["by"], fits: ["paused"],
     perform: (actor, values) => actor.resume(who(values)),
   },
   recover: {
     title: "Recover",
     says: "Continues the run from where it failed or stalled, with new attempts for failed steps. "
       + "Completed steps are not repeated.",
-    fields: ["reason"], fits: ["failed", "stalled", "quarantined"],
+    fields: ["by"], fits: ["failed", "stalled", "quarantined"],
     perform: (actor, values) => actor.recover(who(values)),
   },
   retry: {
     title: "Retry now",
     says: "Starts the next attempt of each retrying step without waiting for its delay. "
       + "The attempt counts against the step's retries.",
-    fields: ["reason"], fits: ["retrying"],
+    fields: ["by"], fits: ["retrying"],
     perform: (actor, values) => actor.call("apus:retry", who(values)),
   },
   cancel: {
     title: "Cancel run",
     says: "Ends the run permanently. The actor and its state are kept.",
-    fields: ["rollback", "reason"], isGrave: true, fits: [...going, "paused", "stalled", "quarantined"],
+    fields: ["rollback", "by"], isGrave: true, fits: [...going, "paused", "stalled", "quarantined"],
     perform: (actor, values) => actor.cancel({ ...who(values), rollback: Boolean(values.rollback) }),
   },
   rewind: {
     title: "Rewind to a step",
     says: "Executes a step and everything after it again. Completed steps are not compensated.",
-    fields: ["step", "reason"], isGrave: true,
+    fields: ["step", "by"], isGrave: true,
     perform: (actor, values) => actor.rewind(values.step, { ...who(values), preview: values.preview }),
   },
   restart: {
     title: "Restart",
     says: "Starts the run again from the beginning and repeats all steps. The actor keeps its state "
       + "and the previous run's history.",
-    fields: ["input", "reason"], isGrave: true,
+    fields: ["input", "by"], isGrave: true,
     perform: (actor, values) => actor.restart({ ...who(values), input: values.input }),
   },
   park: {
     title: "Park",
     says: "Stops all of the actor's code, including its run and actions, until you release the actor. "
       + "Messages wait in its queues.",
-    fields: ["reason"],
+    fields: ["reason", "by"],
     perform: (actor, values) => actor.park(who(values)),
   },
   release: {
     title: "Release",
     says: "Allows the code of a parked or quarantined actor to run again.",
-    fields: ["reason"], fits: ["parked", "quarantined"],
+    fields: ["by"], fits: ["parked", "quarantined"],
     perform: (actor, values) => actor.release(who(values)),
   },
   unschedule: {
     title: "Cancel schedule",
     says: "Removes the schedule, so that its action is not started again.",
-    fields: ["schedule", "reason"], isGrave: true,
+    fields: ["schedule", "by"], isGrave: true,
     perform: (actor, values) => actor.unschedule(values.schedule, who(values)),
   },
   cancelMessage: {
     title: "Cancel message",
     says: "Deletes the message from its queue. A sender that waits for a reply receives an error.",
-    fields: ["reason"], isGrave: true,
+    fields: ["by"], isGrave: true,
     perform: (actor, { from, message, ...values }) =>
       actor.call("apus:cancel-message", { ...who(values), queue: from, message }),
   },
   redeliver: {
     title: "Redeliver",
     says: "Moves dead letters to the end of their original queue, where they have all their attempts again.",
-    fields: ["to", "reason"],
+    fields: ["to", "by"],
     perform: (actor, { from, message, to, ...values }) =>
       actor.call("apus:redeliver", { ...who(values), queue: from, message, to: to || undefined }),
   },
