@@ -37,11 +37,11 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     public var user: String { follower.inbox.identity.user }
 
     /// The latest known presence of each user.
-    public var presence: [String: Definition.PresenceState] { Self.decode(follower.inbox.presence) }
+    public var presence: [String: Definition.PresenceState] { Self.typed(follower.inbox.presence) }
 
     /// The current presence, and then the presence after each change. A slow reader skips to the latest.
     public var presenceUpdates: some AsyncSequence<[String: Definition.PresenceState], any Error> & Sendable {
-        follower.inbox.presenceUpdates().map { Self.decode($0) }
+        follower.inbox.presenceUpdates().map { Self.typed($0) }
     }
 
     /// Produces an element whenever events may have been missed. Read the actor's state again to catch up.
@@ -92,7 +92,7 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         }
     }
 
-    private static func decode(_ presence: [String: Payload]) -> [String: Definition.PresenceState] {
+    private static func typed(_ presence: [String: Payload]) -> [String: Definition.PresenceState] {
         presence.compactMapValues { try? PayloadCoding.decode(Definition.PresenceState.self, from: $0.bytes) }
     }
 }
