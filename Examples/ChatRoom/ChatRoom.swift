@@ -25,7 +25,7 @@ public struct ChatRoom: DurableActor {
         public init() {}
     }
 
-    public struct PresenceState: Codable, Sendable { public var name: String }
+    public struct ConnectionPresence: Codable, Sendable { public var name: String }
 
     public struct Events: Declarations {
         public let history = Event<[Line]>()
@@ -62,7 +62,7 @@ public struct ChatRoom: DurableActor {
         }
         // With a JWT, the user is its subject. Without one, anyone can join under any name.
         connection.user = turn.caller?.subject ?? parameters.name
-        connection.presence = PresenceState(name: parameters.name)
+        connection.presence = ConnectionPresence(name: parameters.name)
         turn.broadcast(\.history, turn.state.lines, to: .sender)
     }
 }

@@ -4,7 +4,7 @@ import NodeAssembly
 
 /// A room in which every connection is a separate user with presence.
 struct Hall: DurableActor {
-    struct PresenceState: Codable, Sendable { var isAway = false }
+    struct ConnectionPresence: Codable, Sendable { var isAway = false }
 
     struct Events: Declarations {
         let said = Event<String>()
@@ -19,7 +19,7 @@ struct Hall: DurableActor {
 
     func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: String) {
         connection.user = parameters
-        connection.presence = PresenceState()
+        connection.presence = ConnectionPresence()
     }
 }
 

@@ -10,13 +10,13 @@ import TimeAndChance
 /// ```swift
 /// func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: Join) {
 ///     connection.tags = [parameters.team]
-///     connection.presence = PresenceState(name: parameters.name)
+///     connection.presence = ConnectionPresence(name: parameters.name)
 /// }
 /// ```
 public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable {
     private var stored: ConnectionRecord
-    private var changedState: Definition.ConnectionState?
-    private var changedPresence: Definition.PresenceState??
+    private var changedState: Definition.PerConnectionState?
+    private var changedPresence: Definition.ConnectionPresence??
 
     init(_ record: ConnectionRecord) { stored = record }
 
@@ -43,10 +43,10 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     /// Durable data of this connection, up to 8 KiB of JSON. Clients do not receive it.
     ///
     /// If a deploy changes the type so that the stored value cannot be decoded, it reads as `init()`.
-    public var state: Definition.ConnectionState {
+    public var state: Definition.PerConnectionState {
         get {
             changedState ?? (stored.state.isEmpty ? nil : Self.decode(stored.state))
-                ?? Definition.ConnectionState()
+                ?? Definition.PerConnectionState()
         }
         set { changedState = newValue }
     }
@@ -54,7 +54,7 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     /// The value that all connected clients see for this user, up to 1 KiB of JSON.
     ///
     /// A user appears in presence while any of the user's connections has a value. The latest change wins.
-    public var presence: Definition.PresenceState? {
+    public var presence: Definition.ConnectionPresence? {
         get { changedPresence ?? stored.presence.flatMap(Self.decode) }
         set { changedPresence = .some(newValue) }
     }
@@ -97,11 +97,11 @@ public struct NoConnectHandler: Sendable {}
 
 extension DurableActor where ConnectOutput == NoConnectHandler {
     public func onConnect(
-        _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: ConnectionParameters
+        _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: OnConnectParameters
     ) throws -> NoConnectHandler { NoConnectHandler() }
 }
 
-extension DurableActor where MemoryState == NoState {
+extension DurableActor where MakeMemoryOutput == NoState {
     public func makeMemory() -> NoState { NoState() }
 }
 

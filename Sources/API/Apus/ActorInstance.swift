@@ -328,7 +328,7 @@ extension ActorQuery: ErasedAction {
 package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     private struct Live: Sendable {
         var state: Definition.State
-        var memory: Definition.MemoryState
+        var memory: Definition.MakeMemoryOutput
         var encoded: [UInt8]
         /// nil: `encoded` is what storage had, which may lack fields that the type has gained.
         var collections: EncodedCollections?
@@ -361,7 +361,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     var definition: Definition { kind.definition }
     var state: Definition.State { live.withLock { $0.state } }
-    var memory: Definition.MemoryState { live.withLock { $0.memory } }
+    var memory: Definition.MakeMemoryOutput { live.withLock { $0.memory } }
     package var encodedState: [UInt8] { live.withLock { $0.encoded } }
 
     package func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
@@ -447,7 +447,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         if let failure = turn.encodingFailure { throw failure }
         var effects = turn.effects
         if turn.connectionDraft != nil { effects.connections = turn.currentConnections.changes }
-        if Definition.MemoryState.self != NoState.self {
+        if Definition.MakeMemoryOutput.self != NoState.self {
             effects.keepMemory = { [memory = turn.memory] in self.live.withLock { $0.memory = memory } }
         }
         // The state of an actor that ends is kept nowhere, so it need not be fit for that.

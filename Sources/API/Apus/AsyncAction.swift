@@ -94,7 +94,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     public var definition: Definition { instance.definition }
 
     /// The actor's in-memory value after its latest turn. Change it in a turn, through ``Turn/memory``.
-    public var memory: Definition.MemoryState { instance.memory }
+    public var memory: Definition.MakeMemoryOutput { instance.memory }
 
     /// A key of 32 hexadecimal digits that is the same for every retry of this request.
     public var idempotencyKey: String { driver.idempotencyKey }

@@ -22,7 +22,7 @@ package struct ConnectionRules: Sendable {
         let members = DeclarationTable<Definition.Events>.shared.members
         signals = Set(members.filter { $0.declared is any SignalDeclaration }.map(\.name))
         validate = { bytes throws(ActorError) in
-            _ = try PayloadCoding.decodeInput(Definition.ConnectionParameters.self, from: bytes)
+            _ = try PayloadCoding.decodeInput(Definition.OnConnectParameters.self, from: bytes)
         }
     }
 }
@@ -42,7 +42,7 @@ extension TypedInstance: ConnectionHooks {
     package func connect(
         _ record: ConnectionRecord, parameters: [UInt8], now: Timestamp, caller: RequestContext?
     ) throws -> TurnEffects {
-        let parameters = try PayloadCoding.decodeInput(Definition.ConnectionParameters.self, from: parameters)
+        let parameters = try PayloadCoding.decodeInput(Definition.OnConnectParameters.self, from: parameters)
         return try turn(now: now, caller: caller) { turn in
             var record = record
             turn.changeConnections { record = $0.begin(record) }

@@ -45,8 +45,8 @@ extension KindDefinition {
             events: notifications.filter { events.contains($0.name) })
         if connections != nil {
             kind.connections = DeclaredKind.Connections(
-                parameters: shape(Definition.ConnectionParameters.self),
-                presence: look(Definition.PresenceState.self),
+                parameters: shape(Definition.OnConnectParameters.self),
+                presence: look(Definition.ConnectionPresence.self),
                 signals: notifications.filter { !events.contains($0.name) })
         }
         return kind

@@ -39,16 +39,17 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     associatedtype CancelOutput = NoCancelHandler
     /// The result type of `onRequest`. It is inferred; return an ``ActorHTTPResponse``.
     associatedtype OnRequestOutput = NoRequestHandler
-    /// The value that a client passes to `onConnect`, up to 16 KiB of JSON.
-    associatedtype ConnectionParameters: Codable & Sendable = NoInput
+    // These names are unusual on purpose: a nested type of the same name would have to meet the constraint.
+    /// The value that a client passes to `onConnect`, up to 16 KiB of JSON. It is inferred.
+    associatedtype OnConnectParameters: Codable & Sendable = NoInput
     /// The durable data of each connection.
-    associatedtype ConnectionState: Defaulted = NoState
+    associatedtype PerConnectionState: Defaulted = NoState
     /// The value that connected clients see for each user.
-    associatedtype PresenceState: Codable & Sendable = NoState
+    associatedtype ConnectionPresence: Codable & Sendable = NoState
     /// The result type of `onConnect`. It is inferred; declare `onConnect` without a result.
     associatedtype ConnectOutput = NoConnectHandler
     /// The result type of `makeMemory`.
-    associatedtype MemoryState: Sendable = NoState
+    associatedtype MakeMemoryOutput: Sendable = NoState
 
     /// The limits and timeouts of this kind.
     var options: ActorOptions { get }
@@ -85,7 +86,7 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws -> CancelOutput
 
     /// Creates ``Turn/memory`` each time the actor is loaded into memory, before `onCreate` and `onWake`.
-    func makeMemory() -> MemoryState
+    func makeMemory() -> MakeMemoryOutput
 
     /// The grace period and the limits of this kind's connections.
     var connectionOptions: ConnectionOptions { get }
@@ -95,7 +96,7 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// Set the connection's user, tags, state and presence, or throw an `ActorError` to reject the client.
     /// The connection already receives events for `.all` and `.sender`, and is listed after the method.
     func onConnect(
-        _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: ConnectionParameters
+        _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: OnConnectParameters
     ) throws -> ConnectOutput
     /// Called exactly once for each accepted connection, after it has ended.
     ///

@@ -17,7 +17,7 @@ extension Turn {
     public var connectionCount: Int { currentConnections.count }
 
     /// The presence of each user.
-    public var presence: [String: Definition.PresenceState] { Self.presence(in: currentConnections) }
+    public var presence: [String: Definition.ConnectionPresence] { Self.presence(in: currentConnections) }
 
     /// Returns open connections, oldest first.
     public func connections(_ audience: ConnectionAudience = .all) -> [ActorConnection<Definition>] {
@@ -76,8 +76,8 @@ extension Turn {
         connectionDraft = draft
     }
 
-    static func presence(in draft: ConnectionDraft) -> [String: Definition.PresenceState] {
-        var presence: [String: Definition.PresenceState] = [:]
+    static func presence(in draft: ConnectionDraft) -> [String: Definition.ConnectionPresence] {
+        var presence: [String: Definition.ConnectionPresence] = [:]
         for record in draft.records(in: .all).sorted(by: { $0.presenceRevision < $1.presenceRevision }) {
             if let value = ActorConnection<Definition>(record).presence { presence[record.user] = value }
         }
@@ -93,7 +93,7 @@ extension ActorView {
     public var connectionCount: Int { instance.connectionDraft(for: caller).count }
 
     /// The presence of each user.
-    public var presence: [String: Definition.PresenceState] {
+    public var presence: [String: Definition.ConnectionPresence] {
         Turn<Definition>.presence(in: instance.connectionDraft(for: caller))
     }
 

@@ -22,7 +22,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// The in-memory value that `makeMemory` created when the actor woke. It is never stored.
     ///
     /// Like the state, it keeps the turn's changes only if the turn succeeds.
-    public var memory: Definition.MemoryState
+    public var memory: Definition.MakeMemoryOutput
     /// The actor's key.
     public let key: ActorKey
     /// The time of the turn, which never goes backward within the actor's partition.
@@ -47,7 +47,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
 
     init(
         state: Definition.State, key: ActorKey, now: Timestamp, db: Database, scheduledAt: Timestamp?,
-        scheduleNumber: UInt64, memory: Definition.MemoryState, instance: TypedInstance<Definition>
+        scheduleNumber: UInt64, memory: Definition.MakeMemoryOutput, instance: TypedInstance<Definition>
     ) {
         self.state = state
         self.key = key
@@ -154,7 +154,7 @@ public struct ActorView<Definition: DurableActor>: Sendable {
     let instance: TypedInstance<Definition>
 
     /// The actor's in-memory value. See ``Turn/memory``.
-    public var memory: Definition.MemoryState { instance.memory }
+    public var memory: Definition.MakeMemoryOutput { instance.memory }
     /// The actor struct, which provides its dependencies.
     public var definition: Definition { instance.definition }
 

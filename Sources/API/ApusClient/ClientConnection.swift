@@ -37,10 +37,12 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     public var user: String { follower.inbox.identity.user }
 
     /// The latest known presence of each user.
-    public var presence: [String: Definition.PresenceState] { Self.typed(follower.inbox.presence) }
+    public var presence: [String: Definition.ConnectionPresence] { Self.typed(follower.inbox.presence) }
 
     /// The current presence, and then the presence after each change. A slow reader skips to the latest.
-    public var presenceUpdates: some AsyncSequence<[String: Definition.PresenceState], any Error> & Sendable {
+    public var presenceUpdates:
+        some AsyncSequence<[String: Definition.ConnectionPresence], any Error> & Sendable
+    {
         follower.inbox.presenceUpdates().map { Self.typed($0) }
     }
 
@@ -92,8 +94,10 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         }
     }
 
-    private static func typed(_ presence: [String: Payload]) -> [String: Definition.PresenceState] {
-        presence.compactMapValues { try? PayloadCoding.decode(Definition.PresenceState.self, from: $0.bytes) }
+    private static func typed(_ presence: [String: Payload]) -> [String: Definition.ConnectionPresence] {
+        presence.compactMapValues {
+            try? PayloadCoding.decode(Definition.ConnectionPresence.self, from: $0.bytes)
+        }
     }
 }
 
@@ -115,7 +119,7 @@ extension ActorReference {
     ///   - presence: Whether to receive the presence of the actor's users.
     /// - Throws: The error with which `onConnect` rejected the client.
     public func openConnection(
-        _ parameters: Definition.ConnectionParameters, presence: Bool = true
+        _ parameters: Definition.OnConnectParameters, presence: Bool = true
     ) async throws -> ClientConnection<Definition> {
         var input = ConnectionInput(number: 0)
         (input.parameters, input.followsPresence) = (Payload(try PayloadCoding.encode(parameters)), presence)
@@ -126,7 +130,7 @@ extension ActorReference {
     }
 }
 
-extension ActorReference where Definition.ConnectionParameters == NoInput {
+extension ActorReference where Definition.OnConnectParameters == NoInput {
     /// Opens this client's connection to an actor whose `onConnect` takes no parameters.
     public func openConnection(presence: Bool = true) async throws -> ClientConnection<Definition> {
         try await openConnection(NoInput(), presence: presence)

@@ -33,12 +33,12 @@ struct Lounge: DurableActor {
         var wakes = 0
     }
 
-    struct ConnectionState: Defaulted {
+    struct PerConnectionState: Defaulted {
         var said = 0
         var padding = ""
     }
 
-    struct PresenceState: Codable, Sendable { var mood: String }
+    struct ConnectionPresence: Codable, Sendable { var mood: String }
     struct Cache: Sendable { var hits = 0 }
 
     struct Events: Declarations {
@@ -87,7 +87,7 @@ struct Lounge: DurableActor {
         if parameters.tag == "banned" { throw ActorError("banned", "you are banned") }
         connection.tags = [parameters.tag]
         connection.state.padding = String(repeating: "x", count: parameters.padding)
-        connection.presence = PresenceState(mood: "new")
+        connection.presence = ConnectionPresence(mood: "new")
     }
 
     func onDisconnect(
@@ -101,6 +101,12 @@ struct Lounge: DurableActor {
 
 /// Collects the departures from all lounges. It accepts no connections.
 struct Porter: DurableActor {
+    // An actor that was written before connections existed may use these names for its own types.
+    private enum ConnectionState {}
+    private enum ConnectionParameters {}
+    private enum PresenceState {}
+    private enum MemoryState {}
+
     struct State: DurableState { var departures: [String] = [] }
     struct Queues: Declarations { let departures = Queue<String>() }
 

@@ -13,7 +13,7 @@ import Testing
 /// A chat room whose users are the names of stored tokens.
 private struct Room: DurableActor {
     struct Line: Codable, Sendable, Equatable { var user: String, text: String }
-    struct PresenceState: Codable, Sendable {}
+    struct ConnectionPresence: Codable, Sendable {}
 
     struct Events: Declarations {
         let said = Event<Line>()
@@ -28,7 +28,7 @@ private struct Room: DurableActor {
     }
 
     func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: NoInput) {
-        connection.presence = PresenceState()
+        connection.presence = ConnectionPresence()
     }
 
     func authorize(_ caller: Caller, _ request: AccessRequest) throws -> Bool {

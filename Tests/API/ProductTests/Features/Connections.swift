@@ -174,7 +174,7 @@ struct Connections: Feature {
 }
 
 extension Subject {
-    typealias PresenceState = Int
+    typealias ConnectionPresence = Int
 
     /// A failover restarts the grace period, so a timeout would differ from the reference run.
     var connectionOptions: ConnectionOptions { ConnectionOptions(gracePeriod: .days(10_000)) }
