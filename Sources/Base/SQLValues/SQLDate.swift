@@ -73,6 +73,11 @@ package enum SQLDate {
         return Date(timeIntervalSinceReferenceDate: Double(seconds - offset) + fraction)
     }
 
+    /// Parses the same texts as `date(from:)`, and returns milliseconds since 1970.
+    package static func millis(from text: String) -> Int64? {
+        date(from: text).flatMap { Int64(exactly: ($0.timeIntervalSince1970 * 1_000).rounded()) }
+    }
+
     /// Parses `Z`, `UTC`, `GMT`, `+02`, `+0200`, `+02:00` or `GMT+0200`, and returns seconds east of UTC.
     private static func utcOffset(_ text: Substring) -> Int? {
         var rest = text

@@ -1,12 +1,6 @@
 import SQLValues
 import TimeAndChance
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
 /// A point in time in a filter.
 public enum SearchTime: Hashable, Sendable {
     /// A fixed time, with a precision of one millisecond.
@@ -27,13 +21,10 @@ public enum SearchTime: Hashable, Sendable {
 
     /// Milliseconds since 1970.
     static func millis(of text: String) -> Int64? {
+        if let millis = SQLDate.millis(from: text) { return millis }
         // A URL turns the unescaped + of an offset into a space.
-        let date =
-            SQLDate.date(from: text)
-            ?? text.lastIndex(of: " ").flatMap {
-                SQLDate.date(from: text.replacing(" ", with: "+", subrange: $0..<text.endIndex))
-            }
-        return date.flatMap { Int64(exactly: ($0.timeIntervalSince1970 * 1_000).rounded()) }
+        guard let space = text.lastIndex(of: " ") else { return nil }
+        return SQLDate.millis(from: text.replacing(" ", with: "+", subrange: space..<text.endIndex))
     }
 
     /// Microseconds since 1970.
