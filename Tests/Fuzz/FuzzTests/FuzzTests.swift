@@ -80,6 +80,7 @@ struct FuzzTests {
         "ClientProtocol/ServerFrame": "ServerFrame",
         "MailboxCore/DeduplicationCore": "DeduplicationEntry",
         "MailboxCore/RequestFingerprint": "DeduplicationEntry",
+        "ActorHost/Retention/RetentionItem": "RetentionItem",
         "ActorHost/Admission/SplitRecord": "StagedPart",
         "MailboxCore/QueuedMessage": "QueuedMessage",
         "MailboxCore/RetainedEvents": "RetainedEvents",
