@@ -42,6 +42,9 @@ final class StepCapacity {
     /// Whether a step can start without looking for a claim of its own.
     var isUncontended: Bool { offered == 0 && hasRoom }
 
+    /// Whether so many steps wait that a new one will not start soon.
+    var hasLongQueue: Bool { waitingForLimit + waitingForNode > 2_000 }
+
     func attemptStarted() { running += 1 }
     func attemptEnded() { running -= 1 }
 

@@ -15,7 +15,7 @@ extension LiveActor {
     private var idleMicros: UInt64 {
         let idle = shard.settings.idleOverride.map { min($0, kind.shortestRetention ?? $0) } ?? options.idle
         let micros = UInt64(
-            clamping: (run.permits.hibernatesEarly ? min(idle, StepPermits.idleMax) : idle).wholeMicroseconds)
+            clamping: min(idle, run.permits.idleMax ?? idle).wholeMicroseconds)
         return micros < 1_000 && shard.time.clock.isReal ? 1_000 : micros
     }
 

@@ -22,17 +22,20 @@ struct StepPermits {
 
     let run: RunContext
 
-    /// A queued run hibernates after this time, because there can be more of them than fit into memory.
-    static let idleMax = Duration.seconds(1)
-
     private var ownClaims: [StepClaim] { run.host.claims?[run.host.id] ?? [] }
 
     /// Whether the run only waits, and at least one step waits for a permit.
     private var isQueued: Bool { !ownClaims.isEmpty && run.state.core.isWaiting }
 
-    /// Whether `idleMax` applies. A backlog that drains must not fill the memory with idle actors either.
-    var hibernatesEarly: Bool {
-        isQueued || run.state.permits.wasWokenForStep && (run.state.core.isWaiting || run.state.core.isClosed)
+    /// The longest time that the actor stays in memory while it is idle; nil for the kind's own time.
+    ///
+    /// There can be more queued runs than fit into memory, and a backlog that drains must not fill it either.
+    var idleMax: Duration? {
+        let wasWoken = run.state.permits.wasWokenForStep
+        guard isQueued || wasWoken && (run.state.core.isWaiting || run.state.core.isClosed) else {
+            return nil
+        }
+        return run.host.claims?.capacity.hasLongQueue == true ? .milliseconds(100) : .seconds(1)
     }
 
     /// Whether an attempt must pass `request`.
