@@ -4,7 +4,7 @@ import ApusTesting
 import Testing
 
 private struct Team: Registry {
-    struct Manager: ChatAgent {
+    struct Lead: ChatAgent {
         var model: any ChatModel = ScriptedModel()
         var chatOptions = ChatOptions()
 
@@ -32,7 +32,7 @@ private struct Team: Registry {
         }
     }
 
-    var manager = Manager()
+    var lead = Lead()
     var expert = Expert()
 }
 
@@ -41,21 +41,21 @@ struct DelegationTests {
     private static let ask = ScriptedModel.Reply.call("ask", ["task": "Why?"])
 
     private func node(
-        manager: ScriptedModel, expert: ScriptedModel, _ options: ChatOptions = ChatOptions()
+        lead: ScriptedModel, expert: ScriptedModel, _ options: ChatOptions = ChatOptions()
     ) async throws -> TestNode<Team> {
-        let team = Team(manager: .init(model: manager, chatOptions: options), expert: .init(model: expert))
+        let team = Team(lead: .init(model: lead, chatOptions: options), expert: .init(model: expert))
         return try await TestNode(team, patience: .seconds(60))
     }
 
     @Test func anotherActorsUsageIsChargedOnceDespiteACrash() async throws {
-        let manager = ScriptedModel(.call("askAnn", ["task": "Why?"]), .text("Done."))
+        let lead = ScriptedModel(.call("askAnn", ["task": "Why?"]), .text("Done."))
         let expert = ScriptedModel(.call("wait", ["value": 1]), .text("Because."))
-        let node = try await node(manager: manager, expert: expert)
-        _ = try await node.client.manager("m").prompt("Go")
+        let node = try await node(lead: lead, expert: expert)
+        _ = try await node.client.lead("m").prompt("Go")
         try await node.settle()
         node.crash()
         try await node.advance(by: .minutes(4))
-        let exchange = try #require(try await node.client.manager("m").transcript(nil).first)
+        let exchange = try #require(try await node.client.lead("m").transcript(nil).first)
         #expect(exchange.toolUses.map(\.output) == ["Because."])
         let (total, share) = (exchange.answer.usage, try await node.client.expert("ann").usage())
         #expect(share.steps == 2 && total.steps == 4 && total.attempts == 4)
@@ -63,20 +63,20 @@ struct DelegationTests {
     }
 
     @Test func parallelSubAgentsShareTheStepsThatRemain() async throws {
-        let manager = ScriptedModel(Self.ask + Self.ask, .text("Done."))
+        let lead = ScriptedModel(Self.ask + Self.ask, .text("Done."))
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
-        let node = try await node(manager: manager, expert: expert, ChatOptions(budget: Budget(steps: 8)))
-        let answer = try await node.client.manager("m").request("Go", from: \.prompts)
-        // One call of the manager leaves seven steps: three for each expert, and one for the reply.
-        #expect(expert.requests.count == 6 && manager.requests.count == 2)
+        let node = try await node(lead: lead, expert: expert, ChatOptions(budget: Budget(steps: 8)))
+        let answer = try await node.client.lead("m").request("Go", from: \.prompts)
+        // One call of the lead leaves seven steps: three for each expert, and one for the reply.
+        #expect(expert.requests.count == 6 && lead.requests.count == 2)
         #expect(answer.usage.steps == 8 && answer.text == "Done.")
     }
 
     @Test func aSubAgentCannotExceedTheCallersTokens() async throws {
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
         let options = ChatOptions(totalBudget: Budget(tokens: 100))
-        let node = try await node(manager: ScriptedModel(Self.ask, .text("Done.")), expert: expert, options)
-        let answer = try await node.client.manager("m").request("Go", from: \.prompts)
+        let node = try await node(lead: ScriptedModel(Self.ask, .text("Done.")), expert: expert, options)
+        let answer = try await node.client.lead("m").request("Go", from: \.prompts)
         #expect(answer.status == .failed && answer.error?.contains("100 tokens") == true)
         // The expert's own budget would allow 20 calls.
         #expect((1..<19).contains(expert.requests.count))
@@ -84,13 +84,13 @@ struct DelegationTests {
     }
 
     @Test func aStopEndsTheSubAgentAndReleasesItsGrant() async throws {
-        let manager = ScriptedModel { request in
+        let lead = ScriptedModel { request in
             request.messages.last == .user("Go") ? .call("askAnn", ["task": "Why?"]) : .text("Hello.")
         }
         let expert = ScriptedModel(.call("wait", ["value": 1]))
         let node = try await node(
-            manager: manager, expert: expert, ChatOptions(totalBudget: Budget(steps: 5)))
-        let chat = node.client.manager("m")
+            lead: lead, expert: expert, ChatOptions(totalBudget: Budget(steps: 5)))
+        let chat = node.client.lead("m")
         _ = try await chat.prompt("Go")
         try await node.settle()
         _ = try await chat.stop(nil)
@@ -102,7 +102,7 @@ struct DelegationTests {
 
     @Test func aPromptCanOnlyLowerTheBudget() async throws {
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
-        let chat = try await node(manager: ScriptedModel(), expert: expert)
+        let chat = try await node(lead: ScriptedModel(), expert: expert)
         defer { withExtendedLifetime(chat) {} }
         for (steps, used) in [(2, 2), (Int.max, 20)] {
             let prompt = Prompt("Go", budget: Budget(steps: steps))
