@@ -89,9 +89,12 @@ final class RogueTrial: Sendable {
         }
         #expect(made.status == 201, "\(cell): \(made.text)")
         if let (method, path, body) = cell.provocation {
-            for _ in 0..<(cell.bug.deed.isHold ? 1 : 3) {
+            var failuresLeft = cell.bug.deed.isHold ? 1 : 3
+            for _ in 0..<20 where failuresLeft > 0 {
                 let answer = try await ask(client, method, path, body)
                 #expect(answer.status >= 500, "\(cell): \(answer.text)")
+                // On a busy machine, an action can time out before its recursion overflows the stack.
+                if cell.bug.deed.isHold || !answer.text.contains("timed out") { failuresLeft -= 1 }
             }
         } else if cell.bug.place == .onWake {
             // From its first sleep on nothing wakes it.
