@@ -214,7 +214,7 @@ extension ProcessTests {
                             try await Task.sleep(for: .milliseconds(50))
                         }
                     }
-                    try await expect(200, .PUT, large)
+                    try await expect(201, .PUT, large)
                     let rows = Array(repeating: "INSERT INTO f VALUES (randomblob(4000000))", count: 12)
                     for sql in ["CREATE TABLE f(x)"] + rows {
                         try await expect(
