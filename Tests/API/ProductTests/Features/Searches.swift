@@ -31,11 +31,14 @@ struct Searches: Feature {
             page.body["actors"]?.array?.count == (actor.exists ? 1 : 0), "a search finds an actor as it is",
             "\(query): \(page); \(actor.runSummary)")
 
+        // Some features use these two actors, which have no model.
+        let others = ["sender", "large"]
+        try await actor.world.refreshDescriptions(of: others)
         let counts = try await actor.world.get("/actors/count?kind=subject&group=status")
         let counted = counts.body["groups"]?.array?.flatMap {
             repeatElement($0["values"]?["status"]?.string ?? "", count: $0["count"]?.integer ?? 0)
         }
-        let statuses = ActorKeys.all.compactMap { actor.world.actor($0).status }
+        let statuses = (ActorKeys.all + others).compactMap { actor.world.actor($0).status }
         try verify(
             counted?.sorted() == statuses.sorted(), "counts by status are exact",
             "\(counts), expected \(statuses)")
