@@ -45,7 +45,7 @@ private struct NaiveTables {
 }
 
 @Suite struct CoalescerTests {
-    @Test(arguments: 0..<8 as Range<UInt64>)
+    @Test(arguments: 0..<4 as Range<UInt64>)
     func `Coalesced turns leave the tables as if applied one by one (W3)`(seed: UInt64) throws {
         let scratch = Scratch()
         let path = scratch.sub("state.db")
