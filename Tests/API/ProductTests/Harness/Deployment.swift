@@ -131,7 +131,7 @@ final class Deployment {
         for node in nodes where slots[node].running == nil {
             let client = services.connect()
             launches += 1
-            slots[node].tracer = launches.isMultiple(of: 2) ? RecordingTracer() : nil
+            slots[node].tracer = registry == nil && launches.isMultiple(of: 2) ? RecordingTracer() : nil
             do { slots[node].running = (try await launch(slots[node], client), client) } catch {
                 throw Violation("a node restarts", "\(error)")
             }
