@@ -66,7 +66,8 @@ import Testing
     func restoredTables() throws {
         let scratch = try Scratch()
         let (path, tables) = (scratch.sub("n1"), scratch.sub("tables.db"))
-        try Connection(path: tables, create: true).execute("CREATE TABLE meta(appliedEpoch)")
+        try Connection(path: tables, create: true)
+            .execute("CREATE TABLE meta(appliedEpoch); CREATE TABLE item(actor, space)")
         let origin = RestoredTables.Origin(
             cluster: ClusterID(high: 7, low: 8),
             ring: try #require(HashRing(partitionCount: 16, seed: (1, 2))))

@@ -95,6 +95,9 @@ import Darwin
 
     @Test("A70: keys are in files that only their owner reads, and what others could read is refused")
     func files() throws {
+        // Backup commands that other tests run in this process change the umask.
+        let mask = umask(0o022)
+        defer { umask(mask) }
         try withDirectory { directory in
             let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
             try authority.save(in: directory)
