@@ -30,9 +30,15 @@ struct Searches: Feature {
         try verify(
             page.body["actors"]?.array?.count == (actor.exists ? 1 : 0), "a search finds an actor as it is",
             "\(query): \(page); \(actor.runSummary)")
+        try await checkCounts(actor)
+    }
 
-        // Some features use these two actors, which have no model.
-        let others = ["sender", "large"]
+    private func checkCounts(_ actor: TestActor) async throws {
+        // Some features create actors that have no model, and one creates a thousand.
+        let listed = try await actor.world.get("/actors?fields=key&kind=subject&limit=20").body["actors"]
+        let keys = (listed?.array ?? []).compactMap { $0["key"]?.array?.first?.string }
+        guard keys.count < 20 else { return }
+        let others = keys.filter { !ActorKeys.all.contains($0) }
         try await actor.world.refreshDescriptions(of: others)
         let counts = try await actor.world.get("/actors/count?kind=subject&group=status")
         let counted = counts.body["groups"]?.array?.flatMap {
