@@ -192,6 +192,9 @@ struct ManagementCommand {
         actor.lifecycle.leave(actor.lifecycle.isCommandOnly ? nil : .release)
         actor.lifecycle.outlastCommand()
         actor.whenCommitted { actor.log.actors.unload(actor) }
+        // The actor may not wake again, so the backfill derives the attributes that a restore has deleted.
+        guard !actor.kind.attributeSchema.isEmpty, actor.parts.attributes.record == nil else { return }
+        actor.whenGone { [log = actor.log] in if log.isServing { log.shard.partitions.onServing(log.id) } }
     }
 }
 

@@ -26,7 +26,13 @@ struct Searches: Feature {
             let tags = actor.list(Self.name)
             query += "&attr.tagCount=\(tags.count)&attr.tags=\(tags.last.map(String.init) ?? "")"
         }
-        let page = try await actor.world.get(query)
+        var page = try await actor.world.get(query)
+        // The attributes of a released actor are derived in the background.
+        for _ in 0..<300 where page.body["actors"]?.array?.isEmpty == true && page.body["unindexed"] != nil {
+            guard actor.exists, page.body["unindexed"]?.integer != 0 else { break }
+            try await Task.sleep(for: .milliseconds(100))
+            page = try await actor.world.get(query)
+        }
         try verify(
             page.body["actors"]?.array?.count == (actor.exists ? 1 : 0), "a search finds an actor as it is",
             "\(query): \(page); \(actor.runSummary)")
