@@ -123,7 +123,7 @@ extension ApusNode {
     }
 }
 
-/// A node that runs inside this program, by itself or in a `ServiceGroup`.
+/// A node that runs inside this program, standalone or in a `ServiceGroup`.
 public final class EmbeddedNode: Service {
     /// The port that clients connect to.
     public var port: Int { node.port }

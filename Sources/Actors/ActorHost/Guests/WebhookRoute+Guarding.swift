@@ -22,7 +22,7 @@ extension WebhookRoute {
         var route = self
         route.handle = { [handle] request in
             let message = Mutex<Message?>(nil)
-            // An event that keeps trapping is barred by itself, so that other events are still delivered.
+            // Only the event that keeps trapping is blocked, so other events are still delivered.
             let source = String(XXH64.hash(request.body))
             let error: ActorError? = await withCheckedContinuation { continuation in
                 let work = HookRunner.Work.asynchronous {

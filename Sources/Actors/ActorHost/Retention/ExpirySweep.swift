@@ -57,7 +57,7 @@ final class ExpirySweep {
         for item in try shard.store.items(of: .partition, in: log.id, space: .retention) {
             starts[String(decoding: item.id, as: UTF8.self)] = try RetentionItem.decode(item.body)
         }
-        // Without a policy no use is recorded, so a later policy must start anew.
+        // Without a policy no use is recorded, so a later policy must start its periods again.
         var changes = starts.keys.sorted().filter { !kinds.contains($0) }.map {
             TurnOperation.delete(.retention, id: Array($0.utf8))
         }

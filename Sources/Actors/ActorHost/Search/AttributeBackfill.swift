@@ -16,7 +16,7 @@ struct AttributeBackfill {
     /// The attributes of one stored state.
     private struct Derived: Sendable {
         var actor: StoredActor
-        /// nil if the kind has no attributes any more.
+        /// nil if the kind no longer has attributes.
         var record: [UInt8]?
     }
 

@@ -1,6 +1,6 @@
 import ByteCoding
 
-/// What the code of a run is doing: its main activity, which determines the status, and a diagnosis of all.
+/// A run's main activity, which determines its status, and a diagnosis of all its activities.
 struct RunActivity {
     private enum Strand {
         case attempt(StepProgress)

@@ -1,7 +1,7 @@
 /// The names under which a node without authentication may be called.
 ///
 /// With DNS rebinding, a web page points its own domain at the node and becomes same-origin with it. The
-/// request's `Host` header still has that domain, so the node accepts only names that nobody can register.
+/// request's `Host` header still has that domain, so the node accepts only names that cannot be registered.
 public struct AllowedHosts: Hashable, Sendable {
     private static let privateSuffixes = [".localhost", ".local", ".internal", ".home.arpa", ".svc"]
 

@@ -104,7 +104,7 @@ final class JWTCallers: Sendable {
             expiresAt: now + VerifiedJWT.lifetimeMax)
     }
 
-    /// The inverted hash, for which nobody can find a token.
+    /// The inverted hash, for which no token can be found.
     private static func revocationDigest(of subject: String) -> [UInt8] {
         AccessToken.digest(of: subject).map { ~$0 }
     }

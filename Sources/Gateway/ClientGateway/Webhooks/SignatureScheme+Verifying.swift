@@ -8,7 +8,7 @@ import Foundation
 #endif
 
 extension SignatureScheme {
-    /// What a request claims about its signature.
+    /// The unverified signature data of a request.
     private struct Claimed {
         /// The text before the body in the signed content.
         var prefix = ""

@@ -8,7 +8,7 @@ struct AwaitGraph {
     private var awaited: [ActorAddress: [ActorAddress]] = [:]
 
     mutating func add(_ actor: ActorAddress, _ run: RunDocument?) {
-        // A run that also executes a step or sleeps can still continue by itself.
+        // A run that also executes a step or sleeps can still continue without the awaited run.
         let others = run?.status == "waiting" ? run?.awaits ?? [] : []
         awaited[actor] = others.compactMap { ActorAddress(path: $0) }
     }
