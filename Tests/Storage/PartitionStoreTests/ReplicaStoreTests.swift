@@ -223,6 +223,62 @@ import Testing
         }
     }
 
+    @Test(arguments: [0, 2])
+    func `Records that are never committed stay in the log and let the journal shrink`(committed: Int) throws
+    {
+        let time = Mutex(Duration.zero)
+        var configuration = StoreConfiguration.replica(scratch.sub("data"))
+        configuration.journalBytesMax = 128 << 10
+        configuration.isStepped = true
+        configuration.clock = { time.withLock { $0 } }
+        var busy = LogMaker(0)
+        var removed = LogMaker(2)
+        var tail = (0..<3).map { removed.create("first \($0)") }
+        removed.epoch = 2
+        tail.append(removed.create("second"))
+        for round in 0..<3 {
+            let store = try PartitionStore.open(configuration)
+            if round > 0 {
+                #expect(store.recoveredLog(of: busy.partition).tail.base.position.rawValue > round * 100 - 30)
+                let found = store.recoveredLog(of: removed.partition)
+                #expect(found.applied.rawValue == committed)
+                #expect(found.tail.end.hash == tail.last?.hash)
+                #expect(found.tail.epochs.map(\.first.rawValue) == [1, 4])
+            }
+            let replica = ReplicaListener(store)
+            if round == 0 {
+                replica.append([(removed.partition, .append(tail.map(\.logRecord)))])
+                store.commit(tail.prefix(committed).map(\.mark))
+            }
+            for number in 0..<100 {
+                let record = busy.turn(
+                    nil, .create(address("A", "\(round)", "\(number)"), time: 1),
+                    .set(.state, [UInt8](repeating: 1, count: 8_000)))
+                replica.append([(busy.partition, .append([record.logRecord]))])
+                while store.stepJournal() {}
+                store.commit([record.mark])
+                while store.stepTables(isRound: true) {}
+                time.withLock { $0 += .seconds(1) }
+            }
+            let read = Mutex<[LogRecord]?>(nil)
+            store.readLog(
+                of: removed.partition, after: LogPosition(rawValue: UInt64(committed)), bytesMax: .max
+            ) {
+                records in read.withLock { $0 = records }
+            }
+            while store.stepJournal() {}
+            #expect(read.withLock { $0 } == tail.dropFirst(committed).map(\.logRecord))
+            store.abandon()
+        }
+        // The replica joins its partition again.
+        let store = try PartitionStore.open(configuration)
+        _ = ReplicaListener(store)
+        store.commit(tail.map(\.mark))
+        while store.stepTables(isRound: true) {}
+        #expect(store.appliedPosition(of: removed.partition) == removed.end.position)
+        store.abandon()
+    }
+
     @Test func `A full disk reports no batch that is not durable (R14)`() throws {
         var configuration = StoreConfiguration.replica(scratch.sub("data"))
         configuration.journalPagesMax = 40

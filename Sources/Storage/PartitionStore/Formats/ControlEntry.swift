@@ -139,4 +139,11 @@ package struct LogReset: Hashable, Sendable {
 enum JournalEntry: Sendable {
     case record(SealedRecord)
     case control(ControlEntry)
+
+    var byteCount: Int {
+        switch self {
+        case .record(let record): record.bytes.count
+        case .control(let control): control.byteCount
+        }
+    }
 }

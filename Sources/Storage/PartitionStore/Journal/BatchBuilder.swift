@@ -25,27 +25,28 @@ struct BatchBuilder {
 
     /// Takes the entry unless the row is full. An empty row takes an entry of any size.
     mutating func add(_ entry: JournalEntry) -> Bool {
-        switch entry {
-        case .record(let record):
-            guard hasRoom(record.bytes.count) else { return false }
-            row.append(contentsOf: record.bytes)
-            entryCount += 1
-            mark(record.partition, record.position)
-        case .control(let control):
-            guard hasRoom(control.byteCount) else { return false }
-            carry(control)
-        }
+        guard hasRoom(entry.byteCount) else { return false }
+        carry(entry)
         return true
     }
 
-    /// Takes a control entry although the row may be full.
-    mutating func carry(_ control: ControlEntry) {
-        row.append(contentsOf: control.encoded())
+    /// Takes an entry although the row may be full.
+    mutating func carry(_ entry: JournalEntry) {
         entryCount += 1
-        guard let position = control.end else { return others.append(control.partition) }
-        cuts.append(DurableMark(partition: control.partition, position: position))
-        mark(control.partition, position)
+        switch entry {
+        case .record(let record):
+            row.append(contentsOf: record.bytes)
+            mark(record.partition, record.position)
+        case .control(let control):
+            row.append(contentsOf: control.encoded())
+            guard let position = control.end else { return others.append(control.partition) }
+            cuts.append(DurableMark(partition: control.partition, position: position))
+            mark(control.partition, position)
+        }
     }
+
+    /// Whether the row appends to the partition's log or truncates it.
+    func hasPosition(of partition: PartitionID) -> Bool { markOf[Int(partition.rawValue)] >= 0 }
 
     private func hasRoom(_ bytes: Int) -> Bool {
         let size = row.count - BatchHeader.byteCount + bytes

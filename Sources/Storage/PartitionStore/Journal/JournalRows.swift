@@ -54,7 +54,8 @@ struct JournalRows {
             index.add(entries[end], sequence: sequence + 1)
             end += 1
         }
-        let old = trim()
+        let marks = builder.marks
+        let old = try trim()
         if let old { oldest = old + 1 }
         let header = builder.seal(sequence: sequence + 1, oldest: oldest, previousHash: hash)
         try journal.append(builder.row, sequence: header.sequence, deletingThrough: old)
@@ -64,7 +65,7 @@ struct JournalRows {
         retention.add(
             sequence: sequence, bytes: builder.row.count, marks: builder.marks, cuts: builder.cuts,
             others: builder.others)
-        return (end, builder.marks)
+        return (end, marks)
     }
 
     /// What may wait until after the acknowledgement.
@@ -96,7 +97,7 @@ struct JournalRows {
 
     /// Chooses rows to delete with the row that is about to be written: once the journal is above its limit,
     /// about twice as much as comes in until half is left, so that no commit waits long for it.
-    private mutating func trim() -> UInt64? {
+    private mutating func trim() throws(StoreError) -> UInt64? {
         let target = configuration.journalBytesMax / 2
         if retention.bytes > configuration.journalBytesMax { isTrimming = true }
         guard isTrimming else { return nil }
@@ -112,14 +113,40 @@ struct JournalRows {
             if now >= nextSyncRequest {
                 nextSyncRequest = now + .milliseconds(100)
                 applier.sync(applier.withSynced { retention.pinning(target: target, synced: $0) })
+                try rewriteUncommittedRecords()
             }
             return nil
         }
         let partitions = Set(gone.flatMap { $0.ends.keys }).sorted()
         for control in index.trim(through: last, of: partitions, carryingTo: sequence + 1) {
-            builder.carry(control)
+            builder.carry(.control(control))
         }
         return last
+    }
+
+    /// Moves uncommitted records from the oldest rows into the next row, so that those rows can be deleted.
+    ///
+    /// A replica that has left its partition never learns whether its last records were committed. It cannot
+    /// discard them, because its partition map may be out of date. One row truncates the log and appends the
+    /// same records again, so the log is the same before and after the commit.
+    private mutating func rewriteUncommittedRecords() throws(StoreError) {
+        // Rewriting a large part of the journal would free little space.
+        guard configuration.isReplicated, let oldest = retention.runs.first,
+            applier.backlogBytes <= retention.bytes / 4
+        else { return }
+        for (partition, end) in oldest.ends.sorted(by: { $0.key < $1.key }) {
+            let committed = applier.committed(partition)
+            guard committed < end, !builder.hasPosition(of: partition),
+                let records = try records(of: partition, after: committed, bytesMax: .max)
+            else { continue }
+            let entries =
+                [JournalEntry.control(ControlEntry(partition: partition, kind: .truncate(after: committed)))]
+                + records.map { .record(SealedRecord($0, in: partition)) }
+            for entry in entries {
+                builder.carry(entry)
+                index.add(entry, sequence: sequence + 1)
+            }
+        }
     }
 
     /// Above the limit, replicas that would need the oldest rows are not waited for any more.

@@ -111,6 +111,10 @@ final class Applier: Sendable {
         progress.withLock { $0.applied[Int(partition.rawValue)] }
     }
 
+    func committed(_ partition: PartitionID) -> LogPosition {
+        queue.withLock { $0.committed(Int(partition.rawValue)) }
+    }
+
     /// Calls `body` with a function that says how far a partition is durably applied.
     func withSynced<Result: Sendable>(_ body: ((PartitionID) -> LogPosition) -> Result) -> Result {
         progress.withLock { progress in

@@ -160,6 +160,8 @@ struct ApplyQueue {
         return (apply.sorted(), sync)
     }
 
+    func committed(_ index: Int) -> LogPosition { slots[index].committed }
+
     /// Tables that a partition is to get before any more records, if there are such.
     func reset(_ index: Int) -> LogReset? { slots[index].reset }
 
