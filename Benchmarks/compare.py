@@ -42,7 +42,7 @@ def sections(package):
     source = package / "Sources/bench/Sections.swift"
     if not source.exists():
         sys.exit("that commit has no benchmarks")
-    return re.findall(r'\("(\w+)", ', source.read_text().partition("= [")[2].partition("]")[0])
+    return re.findall(r'\("([\w-]+)", ', source.read_text().partition("= [")[2].partition("]")[0])
 
 
 def build(package):

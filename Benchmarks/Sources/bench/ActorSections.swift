@@ -120,20 +120,19 @@ extension Sections {
         ]
     }
 
-    /// Requests while the timers of a million hibernated runs are due at the same moment.
+    /// Requests while the timers of many hibernated runs are due at the same moment.
     @Sendable static func timers() async throws -> [Figure] {
-        var rate = 5_000.0
-        while true {
+        for rate in [5_000.0, 2_500, 1_250] {
             if let figures = try await timers(createdPerSecond: rate) { return figures }
-            rate /= 2
         }
+        throw BenchError("timers were due before all of them were set")
     }
 
     /// - Returns: nil if the machine is slower, so that the timers were due before all of them were set.
     private static func timers(createdPerSecond rate: Double) async throws -> [Figure]? {
         let bench = try await BenchNode(idle: .milliseconds(1))
         defer { bench.remove() }
-        let count = (Bench.setting("BENCH_TIMERS") ?? 1_000_000) / 1_000 * 1_000
+        let count = (Bench.setting("BENCH_TIMERS") ?? 100_000) / 1_000 * 1_000
         let due = Date() + 5 + Double(count) / rate
         let input = Payload("\(UInt64(due.timeIntervalSince1970 * 1e6))")
         for batch in 0..<count / 1_000 where Date() < due {
@@ -148,10 +147,15 @@ extension Sections {
         }
         let ended = try await bench.figure("runsEnded")
         try await Task.sleep(for: .seconds(max(0, due.timeIntervalSinceNow)))
-        let busy = try await probe(bench) { _ in try await bench.figure("runsEnded") < ended + count }
+        let busy = try await probe(bench) { _ in
+            guard -due.timeIntervalSinceNow < 60 + Double(count) / 2_000 else {
+                throw BenchError("timed out waiting for the timers")
+            }
+            return try await bench.figure("runsEnded") < ended + count
+        }
         let seconds = -due.timeIntervalSinceNow
         try await bench.stop()
-        return [Figure("\(count) timers due at once, until all have fired", seconds, "s")]
+        return [Figure("\(count.grouped) timers due at once, until all have fired", seconds, "s")]
             + [("p50", 0.5), ("p99", 0.99), ("longest", 1)].map { name, share in
                 Figure(
                     "  an action meanwhile, \(name)", busy.percentile(share) / 1_000, "ms",

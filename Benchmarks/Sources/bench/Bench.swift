@@ -36,28 +36,33 @@ extension Figure {
 struct Bench {
     static func main() async throws {
         let arguments = Array(CommandLine.arguments.dropFirst())
-        if arguments.first == "child" { return try await Sections.runChild(Array(arguments.dropFirst())) }
-        if arguments.first == "node" { return try await ClusterChild.run(Array(arguments.dropFirst())) }
-        if arguments.first == "narrate" {
-            return try await Sections.runStreamChild(Array(arguments.dropFirst()))
-        }
-        if arguments.first == "hall" { return try await Sections.runHallChild() }
         if arguments.first == "peer" { return try await Sections.runAsPeer(Array(arguments.dropFirst())) }
-        let wanted = Set(arguments)
-        var figures: [Figure] = []
-        for (name, section) in Sections.all where wanted.isEmpty || wanted.contains(name) {
-            FileHandle.standardError.write(Data("measuring \(name) …\n".utf8))
-            let made = try await section()
-            for figure in made { print(line(figure)) }
-            fflush(nil)
-            figures += made
+        guard let child = arguments.first.flatMap({ children[$0] }) else {
+            exit(await SectionRunner.run(arguments) ? 0 : 1)
         }
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
-        try FileManager.default.createDirectory(atPath: "results", withIntermediateDirectories: true)
-        try encoder.encode(figures).write(to: URL(fileURLWithPath: "results/bench.json"))
-        print("written: results/bench.json")
+        exitWithParent()
+        do { try await child(Array(arguments.dropFirst())) } catch {
+            log("\(arguments[0]): \(error)")
+            exit(1)
+        }
     }
+
+    /// The commands with which this program starts itself.
+    private static let children: [String: @Sendable ([String]) async throws -> Void] = [
+        "section": SectionRunner.runChild, "child": Sections.runChild, "node": ClusterChild.run,
+        "narrate": Sections.runStreamChild, "hall": { _ in try await Sections.runHallChild() },
+    ]
+
+    /// A child has its own process group, so an interrupt from the terminal does not reach it.
+    private static func exitWithParent() {
+        let parent = getppid()
+        Thread.detachNewThread {
+            while getppid() == parent { sleep(1) }
+            _exit(1)
+        }
+    }
+
+    static func log(_ line: String) { FileHandle.standardError.write(Data((line + "\n").utf8)) }
 
     static func setting(_ name: String) -> Int? {
         ProcessInfo.processInfo.environment[name].flatMap { Int($0) }
@@ -69,9 +74,12 @@ struct Bench {
         }
         let value = String(format: figure.value < 100 ? "%.2f" : "%.0f", figure.value)
         let limit = figure.limit.map { String(format: $0 < 100 ? "%.2f" : "%.0f", $0) } ?? "-"
-        return pad(figure.name, 52) + pad("\(value) \(figure.unit)", 18)
-            + pad(figure.limitName.map { "\(limit) (\($0))" } ?? "", 40) + pad(figure.target, 22)
-            + (figure.reached ? "reached" : "MISSED")
+        let verdict =
+            figure.target == "-" ? "" : pad(figure.target, 22) + (figure.reached ? "reached" : "MISSED")
+        let line =
+            pad(figure.name, 66) + pad("\(value) \(figure.unit)", 18)
+            + pad(figure.limitName.map { "\(limit) (\($0))" } ?? "", 46) + verdict
+        return String(line.reversed().drop { $0 == " " }.reversed())
     }
 }
 
@@ -80,12 +88,12 @@ final class BenchNode: Sendable {
     let node: Node
     let directory: String
 
-    init(directory: String? = nil, idle: Duration? = nil) async throws {
+    init(directory: String? = nil, idle: Duration? = nil, polls: Bool = true) async throws {
         let path = directory ?? Self.freshDirectory()
         var configuration = NodeConfiguration(dataDirectory: path, port: 0)
         configuration.settings.idleOverride = idle
         // As `serve` does on more than one processor.
-        configuration.settings.polls = Bench.setting("BENCH_POLLING") != 0
+        configuration.settings.polls = polls && Bench.setting("BENCH_POLLING") != 0
         configuration.settings.shards = Bench.setting("BENCH_SHARDS") ?? configuration.settings.shards
         configuration.gateway.threads = Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threads
         var logger = Logger(label: "bench")
@@ -115,17 +123,5 @@ final class BenchNode: Sendable {
 
     static func address(_ kind: String, _ key: String) throws -> ActorAddress {
         ActorAddress(kind: try ActorKind(kind), key: try ActorKey([key]))
-    }
-
-    /// Polls until the run has that status.
-    func wait(_ kind: String, _ key: String, until status: String) async throws {
-        while true {
-            if case .document(let text) = try await perform(kind, key, .describe),
-                text.text.contains("\"status\":\"\(status)\"")
-            {
-                return
-            }
-            try await Task.sleep(for: .milliseconds(2))
-        }
     }
 }

@@ -77,6 +77,10 @@ final class BenchCluster {
                     defer { unread = Data(unread[unread.index(after: end)...]) }
                     return String(decoding: unread[..<end], as: UTF8.self)
                 }
+                var readable = pollfd(fd: output.fileDescriptor, events: Int16(POLLIN), revents: 0)
+                guard poll(&readable, 1, 180_000) != 0 else {
+                    throw BenchError("a node did not respond within 180 s")
+                }
                 let more = output.availableData
                 guard !more.isEmpty else { throw BenchError("a node has ended") }
                 unread += more
@@ -89,10 +93,11 @@ final class BenchCluster {
     private let token: String
 
     /// Founds the cluster and waits until every partition has its copies.
-    init(size: Int, journalBytesMax: Int? = nil) throws {
+    /// - Parameter settings: the body of `POST /cluster/init`.
+    init(size: Int, journalBytesMax: Int? = nil, settings: String = "{}") throws {
         let first = try Self.member(in: directory, 0)
         try first.start(journalBytesMax: journalBytesMax)
-        _ = try first.administer("init", "{}")
+        _ = try first.administer("init", settings)
         members = [first]
         var made: String?
         try Self.wait("a token") {
@@ -142,17 +147,28 @@ final class BenchCluster {
         }
     }
 
-    static func wait(_ what: String, seconds: Double = 300, until isDone: () throws -> Bool) throws {
+    static func wait(
+        _ what: String, seconds: Double = 120, interval: Double = 0.02, until isDone: () throws -> Bool
+    ) throws {
         let deadline = ContinuousClock.now + .seconds(seconds)
         while try !isDone() {
-            guard ContinuousClock.now < deadline else { throw BenchError("waited in vain for \(what)") }
-            Thread.sleep(forTimeInterval: 0.02)
+            guard ContinuousClock.now < deadline else {
+                throw BenchError("timed out after \(Int(seconds)) s waiting for \(what)")
+            }
+            Thread.sleep(forTimeInterval: interval)
         }
     }
 
     /// The sum over all nodes.
     func figures() throws -> NodeFigures {
         try running.map { try $0.figures() }.reduce(NodeFigures()) { $0 + $1 }
+    }
+
+    /// The sum over all nodes.
+    func usage() throws -> NodeUsage {
+        try running.reduce(NodeUsage()) {
+            $0 + (try JSONDecoder().decode(NodeUsage.self, from: Data(try $1.ask(.usage).utf8)))
+        }
     }
 
     /// Gives an order to every node at the same time.

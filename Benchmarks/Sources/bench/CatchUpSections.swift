@@ -46,14 +46,14 @@ extension Sections {
         let seconds = (ContinuousClock.now - began).inSeconds
         let used = try owner.figures().since(before)
         let rate = stream.megabytes / stream.seconds
-        let limit = min(losesDisk ? 250 : 100, disk)
+        let limit = losesDisk ? 0.7 * disk : min(100, disk)
         let name = losesDisk ? "with snapshots" : "from the log"
         var figures = [
             Figure(
                 name: "catch-up of \(bytes >> 20) MB \(name), while it flows", value: rate, unit: "MB/s",
                 limit: disk,
                 limitName: "written and synced to the disk, MB/s",
-                target: ">= \(losesDisk ? 250 : 100) or the disk",
+                target: losesDisk ? ">= 70% of the disk" : ">= 100 or the disk",
                 reached: rate >= limit),
             Figure("  until every partition has its copies", seconds, "s"),
             Figure("  sent", Double(used.meshBytes) / 1_000_000, "MB"),

@@ -84,7 +84,13 @@ extension Sections {
 
 struct BenchError: Error, CustomStringConvertible {
     var description: String
-    init(_ description: String) { self.description = description }
+    /// The rows that a section measured despite the error.
+    var measured: [Figure]
+
+    init(_ description: String, measured: [Figure] = []) {
+        self.description = description
+        self.measured = measured
+    }
 }
 
 /// Keeps a number of requests under way: each reply starts the next one.

@@ -32,6 +32,20 @@ struct NodeFigures: Codable {
     }
 }
 
+/// The resources that a node uses. `NodeFigures` omits them, because older node programs do not report them.
+struct NodeUsage: Codable {
+    var actorsAwake = 0
+    var backlogBytes = 0
+    var megabytes = 0.0
+    var processorSeconds = 0.0
+
+    static func + (a: NodeUsage, b: NodeUsage) -> NodeUsage {
+        NodeUsage(
+            actorsAwake: a.actorsAwake + b.actorsAwake, backlogBytes: a.backlogBytes + b.backlogBytes,
+            megabytes: a.megabytes + b.megabytes, processorSeconds: a.processorSeconds + b.processorSeconds)
+    }
+}
+
 /// What the bench tells one of its nodes, one line of JSON each; each is answered by one line.
 enum NodeOrder: Codable {
     /// An operator's command, as at `/cluster/…`.
@@ -45,6 +59,7 @@ enum NodeOrder: Codable {
     /// Changes so many actors, which repeat their requests over a failover.
     case reach(count: Int)
     case figures
+    case usage
 }
 
 /// One node of the bench's cluster, in a process of its own, ordered about over its standard input.
@@ -131,12 +146,24 @@ enum ClusterChild {
             return "done"
         case .figures:
             return String(decoding: try JSONEncoder().encode(try await figures(node)), as: UTF8.self)
+        case .usage:
+            let status = try await status(node)
+            let usage = NodeUsage(
+                actorsAwake: status["actorsAwake"] ?? 0, backlogBytes: status["backlogBytes"] ?? 0,
+                megabytes: ResidentMemory.megabytes, processorSeconds: ProcessorTime.seconds)
+            return String(decoding: try JSONEncoder().encode(usage), as: UTF8.self)
         }
     }
 
-    private static func figures(_ node: MemberNode) async throws -> NodeFigures {
+    /// The numbers in the node's status.
+    private static func status(_ node: MemberNode) async throws -> [String: Int] {
         let status = try JSONSerialization.jsonObject(with: Data(await node.requests.status().bytes))
-        func number(_ name: String) -> UInt64 { UInt64((status as? [String: Any])?[name] as? Int ?? 0) }
+        return (status as? [String: Any])?.compactMapValues { $0 as? Int } ?? [:]
+    }
+
+    private static func figures(_ node: MemberNode) async throws -> NodeFigures {
+        let status = try await status(node)
+        func number(_ name: String) -> UInt64 { UInt64(status[name] ?? 0) }
         var figures = NodeFigures(runsEnded: number("runsEnded"), steps: number("steps"), times: .now())
         if let traffic = node.traffic {
             figures.records = traffic.records

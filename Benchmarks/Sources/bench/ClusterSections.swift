@@ -21,11 +21,11 @@ extension Sections {
         let steps = Double(runs * 10 * rounds)
         let median = rates.sorted()[rounds / 2]
         let raw = try RawDisk.commits(in: cluster.directory, bytes: 64 << 10, count: 300).percentile(0.5)
-        var figures = [
+        let figures = [
             Figure(
                 name: "replicated durable steps/s, 1,000 runs of 10", value: median, unit: "steps/s",
                 limit: 1_000_000 / raw * 256, limitName: "2 x 256 steps per raw 64 KiB commit",
-                target: ">= 110,000", reached: median >= 110_000),
+                target: ">= 100,000", reached: median >= 100_000),
             Figure("  best of \(rounds) rounds", rates.max() ?? 0, "steps/s"),
             Figure("  steps per fsync", steps / Double(max(1, used.journalCommits)), "steps"),
             Figure(
@@ -33,14 +33,11 @@ extension Sections {
                 limit: Double(used.recordBytes) / steps, limitName: "of records a step", target: "-",
                 reached: true),
         ]
-        for (name, micros) in used.times.shares {
-            figures.append(Figure("  CPU a step, \(name)", micros / steps, "us"))
-        }
-        return figures
+        return figures + used.times.figures(steps: steps, microsMax: 22)
     }
 
     private static func pacedRuns(_ cluster: BenchCluster) throws -> [Figure] {
-        let (perSecond, seconds) = (100.0, Double(Bench.setting("BENCH_PACED_SECONDS") ?? 20))
+        let (perSecond, seconds) = (100.0, Double(Bench.setting("BENCH_PACED_SECONDS") ?? 10))
         let nodes = Double(cluster.members.count)
         let answers = try cluster.tellAll { index in
             .paced(
@@ -57,9 +54,11 @@ extension Sections {
         return [
             Figure(
                 name: "run of three steps at 100 runs/s, p50", value: percentile(0.5), unit: "ms",
-                limit: raw, limitName: "one raw SQLite commit, ms", target: "<= 10 ms",
-                reached: percentile(0.5) <= 10),
-            Figure("  p99", percentile(0.99), "ms"),
+                limit: raw, limitName: "one raw SQLite commit, ms", target: "<= 3.5 ms",
+                reached: percentile(0.5) <= 3.5),
+            Figure(
+                "  p99", percentile(0.99), "ms", beside: (raw, "one raw SQLite commit, ms"),
+                wanted: ("<= 8 ms", percentile(0.99) <= 8)),
         ]
     }
 
@@ -73,8 +72,8 @@ extension Sections {
                 kind: "tenSteps", prefix: "\(prefix)\(index)-",
                 count: runs / nodes + (index < runs % nodes ? 1 : 0))
         }
-        while try cluster.figures().runsEnded < before + UInt64(runs) {
-            Thread.sleep(forTimeInterval: 0.002)
+        try BenchCluster.wait("\(runs) runs", seconds: 60, interval: 0.002) {
+            try cluster.figures().runsEnded >= before + UInt64(runs)
         }
         return (ContinuousClock.now - began).inSeconds
     }

@@ -31,15 +31,14 @@ extension Sections {
     @Sendable static func connections() async throws -> [Figure] {
         let count = max(2, Bench.setting("BENCH_CONNECTIONS") ?? 10_000)
         let followers = min(count, Bench.setting("BENCH_PRESENCE_FOLLOWERS") ?? 100)
-        try BlockingWebSocket.raiseFileLimit(to: count + 100)
+        try BlockingSocket.raiseFileLimit(to: count + 100)
         let node = try HallNode()
         defer { node.stop() }
         let empty = try node.usage()
         let sockets = try (0...count).map { _ in try BlockingWebSocket(port: empty.port) }
         for socket in sockets { try socket.read(until: "welcome") }
         func join(_ index: Int, as user: String) throws {
-            let input = #"{"number":1,"parameters":"\#(user)","presence":\#(index < followers)}"#
-            try sockets[index].call("apus:connect", input, #","credit":1000000"#)
+            try sockets[index].join(as: user, followsPresence: index < followers)
         }
 
         let joining = try ContinuousClock().measure {
@@ -70,8 +69,8 @@ extension Sections {
         let commits = try node.usage().commits - before
         return [
             Figure(
-                "joins/s at one actor, \(count) users in presence", joins, "joins/s",
-                beside: (Double(followers), "clients that receive presence"),
+                "joins/s at one actor, \(count.grouped) users, \(followers) receive presence", joins,
+                "joins/s",
                 wanted: (">= 5,000", joins >= 5_000)),
             Figure("  a message reaches all, median", message, "ms", wanted: ("<= 150 ms", message <= 150)),
             Figure("  a signal reaches all, median", signal, "ms"),

@@ -22,6 +22,10 @@ struct Notes: DurableActor {
                 try turn.db.execute("INSERT INTO notes (text) VALUES (\(Notes.text(number)))")
             }
         }
+        /// Replaces the text of one note with a different text of the same length.
+        let edit = Action<Int, NoOutput> { turn, id in
+            try turn.db.execute("UPDATE notes SET text = substr(text, 2) || 'e' WHERE id = \(id)")
+        }
         let last = Query<Int> { try $0.db.first(Int.self, "SELECT max(id) FROM notes") ?? 0 }
         let scan = Query<Int> { try $0.db.first(Int.self, "SELECT sum(length(text)) FROM notes") ?? 0 }
     }

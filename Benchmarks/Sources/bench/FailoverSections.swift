@@ -6,7 +6,7 @@ extension Sections {
     /// back owns nothing.
     @Sendable static func failover() async throws -> [Figure] {
         let (all, leaders) = (Samples(), Samples())
-        for round in 0..<(Bench.setting("BENCH_KILLS") ?? 9) {
+        for round in 0..<(Bench.setting("BENCH_KILLS") ?? 3) {
             let cluster = try BenchCluster(size: 3)
             defer { cluster.end() }
             try BenchCluster.wait("three voters") {

@@ -18,7 +18,7 @@ extension Sections {
             URL(filePath: "/usr/sbin/nginx"), arguments: ["-p", folder, "-e", "stderr", "-c", "nginx.conf"])
         defer { kill(nginx.processIdentifier, SIGKILL) }
         var rates: [[Double]] = [[], [], []]
-        for _ in 0..<5 {
+        for _ in 0..<3 {
             for (index, action) in ["count", "increment", "fixed"].enumerated() {
                 let target = action == "fixed" ? port : bench.node.port
                 let url = "http://127.0.0.1:\(target)/actors/tally/h/actions/\(action)"

@@ -54,27 +54,26 @@ extension Sections {
         ]
     }
 
-    /// A million runs that sleep for a year: the memory of their node, and its way back to serving.
+    /// Many runs that sleep for a year: the memory of their node, and its way back to serving.
     @Sendable static func hibernated() async throws -> [Figure] {
         let directory = BenchNode.freshDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        let count = Bench.setting("BENCH_SLEEPERS") ?? 1_000_000
-        let many = count.formatted(.number.locale(Locale(identifier: "en_US")))
+        let count = Bench.setting("BENCH_SLEEPERS") ?? 200_000
         let grown = try child("create", directory, count)
         let fresh = try child("serve", directory, count)
+        // The targets apply to a million runs, and a smaller node would reach them too easily.
+        func target(_ text: String, _ isReached: Bool) -> (String, Bool) {
+            count == 1_000_000 ? (text, isReached) : ("-", true)
+        }
         return [
             Figure(
-                name: "node with \(many) hibernated runs, after a restart", value: fresh.megabytes,
-                unit: "MB",
-                limit: fresh.baseline, limitName: "the same node empty, MB", target: "<= 250 MB",
-                reached: fresh.megabytes <= 250),
+                "node with \(count.grouped) hibernated runs, after a restart", fresh.megabytes, "MB",
+                beside: (fresh.baseline, "the same node empty, MB"),
+                wanted: target("<= 250 MB", fresh.megabytes <= 250)),
             Figure(
-                name: "  in the process that created them all", value: grown.megabytes, unit: "MB",
-                limit: nil,
-                limitName: nil, target: "<= 250 MB", reached: grown.megabytes <= 250),
-            Figure(
-                name: "  restart to serving", value: fresh.seconds, unit: "s", limit: nil, limitName: nil,
-                target: "<= 5 s", reached: fresh.seconds <= 5),
+                "  in the process that created them all", grown.megabytes, "MB",
+                wanted: target("<= 250 MB", grown.megabytes <= 250)),
+            Figure("  restart to serving", fresh.seconds, "s", wanted: target("<= 5 s", fresh.seconds <= 5)),
         ]
     }
 
@@ -121,25 +120,10 @@ extension Sections {
         let seconds = (ContinuousClock.now - began).inSeconds
         try await bench.allAsleep()
         // What is idle gives its memory back within seconds.
-        while bench.node.openTables > 0 { try await Task.sleep(for: .milliseconds(100)) }
+        try await waitUntil("closed state stores", every: .milliseconds(100)) { bench.node.openTables == 0 }
         try await Task.sleep(for: .seconds(1))
         let report = ChildReport(megabytes: ResidentMemory.megabytes, baseline: baseline, seconds: seconds)
         try await bench.stop()
         FileHandle.standardOutput.write(try JSONEncoder().encode(report))
-    }
-}
-
-extension BenchNode {
-    /// Waits until no actor is in memory.
-    func allAsleep() async throws {
-        while try await figure("actorsAwake") > 0 { try await Task.sleep(for: .milliseconds(5)) }
-    }
-
-    /// A number of the node's status.
-    func figure(_ name: String) async throws -> Int {
-        let status =
-            try JSONSerialization.jsonObject(with: Data(await node.host.status().bytes)) as? [String: Any]
-        guard let value = status?[name] as? Int else { throw BenchError("the status has no \(name)") }
-        return value
     }
 }

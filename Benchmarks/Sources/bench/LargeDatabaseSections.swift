@@ -28,10 +28,10 @@ extension Sections {
         var latency: (p99: Double, slowest: Double)
     }
 
-    /// Imports a database of `BENCH_DATABASE_MB` (default 1,000) and indexes it in a migration. It needs
+    /// Imports a database of `BENCH_DATABASE_MB` (default 200) and indexes it in a migration. It needs
     /// about four times that much disk space.
     @Sendable static func largeDatabase() async throws -> [Figure] {
-        let megabytes = Bench.setting("BENCH_DATABASE_MB") ?? 1_000
+        let megabytes = Bench.setting("BENCH_DATABASE_MB") ?? 200
         Archive.hasIndex.store(false, ordering: .relaxed)
         let first = try await BenchNode()
         defer { first.remove() }

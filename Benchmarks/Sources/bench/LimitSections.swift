@@ -46,7 +46,7 @@ extension Sections {
         let report = try child("backlog", directory, count)
         return [
             Figure(
-                "peak memory, \(count) runs behind a slow service", report.megabytes, "MB",
+                "peak memory, \(count.grouped) runs behind a slow service", report.megabytes, "MB",
                 beside: (report.baseline, "the same node empty, MB"),
                 wanted: ("<= 500 MB", report.megabytes <= 500)),
             Figure("  until all have finished, once it responds", report.seconds, "s"),
@@ -67,9 +67,9 @@ extension Sections {
         }
         SlowCaller.isUp.store(true, ordering: .relaxed)
         let began = ContinuousClock.now
-        while try await bench.figure("runsEnded") < count {
+        try await waitUntil("the backlog", seconds: 60 + Double(count) / 2_000, every: .milliseconds(50)) {
             peak = max(peak, ResidentMemory.megabytes)
-            try await Task.sleep(for: .milliseconds(50))
+            return try await bench.figure("runsEnded") >= count
         }
         let seconds = (ContinuousClock.now - began).inSeconds
         try await bench.stop()

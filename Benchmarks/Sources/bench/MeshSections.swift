@@ -14,8 +14,9 @@ enum MeshSections {
         var count: Int
         /// Frames are counted one by one, large ones by their bytes.
         var unit: String
-        /// The C program moves bytes and does not look at frames, so many small ones are no fair comparison.
-        var isComparable = true
+        /// The target, as a percentage of plain C. The C program moves bytes and does not look at frames, so
+        /// the target is lower for many small frames.
+        var percent = 50
         func rate(_ seconds: Double) -> Double {
             unit == "MB/s" ? Double(count * bytes) / seconds / 1_000_000 : Double(count) / seconds
         }
@@ -25,7 +26,7 @@ enum MeshSections {
         Shape(name: "mesh round trips, 64 bytes", bytes: 64, window: 1, count: 40_000, unit: "/s"),
         Shape(
             name: "mesh frames of 64 bytes, 256 under way", bytes: 64, window: 256, count: 1_500_000,
-            unit: "/s", isComparable: false),
+            unit: "/s", percent: 20),
         Shape(
             name: "mesh echo of 64 KiB, 16 under way", bytes: 65_536, window: 16, count: 30_000,
             unit: "MB/s"),
@@ -46,11 +47,11 @@ enum MeshSections {
                 _ = await pair.run(shape.count / 10)
                 let rate = shape.rate(await pair.run(shape.count))
                 await pair.close()
-                let isReached = !shape.isComparable || rate * 2 >= plainC
+                let isReached = rate * 100 >= plainC * Double(shape.percent)
                 figures.append(
                     Figure(
                         name: "\(shape.name), \(name)", value: rate, unit: shape.unit, limit: plainC,
-                        limitName: "plain C libuv", target: shape.isComparable ? ">= half" : "-",
+                        limitName: "plain C libuv", target: ">= \(shape.percent)% of plain C",
                         reached: isReached))
             }
         }

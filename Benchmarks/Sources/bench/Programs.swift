@@ -136,6 +136,6 @@ struct BenchRegistry: Registry {
     let tally = Tally(), threeSteps = ThreeSteps(), blob = Blob(), notes = Notes()
     let limited = Limited(), slowCaller = SlowCaller()
     let purchase = Purchase(), indexed = Indexed(), unindexed = Unindexed()
-    let assistant = Assistant(), hall = Hall()
+    let assistant = Assistant(), hall = Hall(), napper = Napper(), clerk = Clerk(), scribe = Scribe()
     let adder = Adder(), chat = Chat(), alarm = Alarm(), archive = Archive(), narrator = Narrator()
 }

@@ -1,3 +1,4 @@
+import Foundation
 import Synchronization
 
 /// Durations that many tasks add to.
@@ -40,4 +41,9 @@ extension Duration {
 
 extension [Double] {
     var median: Double { sorted()[count / 2] }
+}
+
+extension Int {
+    /// The digits in groups of three, such as "1,000,000".
+    var grouped: String { formatted(.number.locale(Locale(identifier: "en_US"))) }
 }

@@ -3,7 +3,6 @@ import ApusClient
 import ApusIdentifiers
 import ClientProtocol
 import Foundation
-import Synchronization
 
 /// An order with two search attributes. One run in a hundred fails.
 struct Purchase: DurableActor {
@@ -40,13 +39,10 @@ struct Indexed: DurableActor {
 extension Sections {
     /// Pages, counts and metrics among many hibernated actors.
     @Sendable static func search() async throws -> [Figure] {
-        let bench = try await BenchNode(idle: .milliseconds(1))
+        let bench = try await BenchNode(idle: .milliseconds(1), polls: false)
         defer { bench.remove() }
         let count = Bench.setting("BENCH_SEARCHED") ?? 1_000_000
-        for start in stride(from: 0, to: count, by: 10_000) {
-            try await bench.performAll(
-                "purchase", start..<min(count, start + 10_000), .getOrCreate(input: nil))
-        }
+        try await bench.performAll("purchase", 0..<count, batch: 10_000, .getOrCreate(input: nil))
         try await bench.allAsleep()
         let client = try Client(BenchRegistry.self, node: "http://127.0.0.1:\(bench.node.port)")
         let (purchases, failed) = (client.purchase, ActorFilter(statuses: ["failed"]))
@@ -65,7 +61,9 @@ extension Sections {
         for (name, perform) in searches {
             let millis = try await medianMillis(perform)
             figures.append(
-                Figure("\(count) actors: \(name), p50", millis, "ms", wanted: ("<= 50 ms", millis <= 50)))
+                Figure(
+                    "\(count.grouped) actors: \(name), p50", millis, "ms", wanted: ("<= 50 ms", millis <= 50))
+            )
         }
         let groups = try await medianMillis {
             _ = try await purchases.count(failed, by: [.step, .errorType])
@@ -83,20 +81,20 @@ extension Sections {
 
     /// The processor time of all threads that an attribute adds to a turn which changes it.
     @Sendable static func attributes() async throws -> [Figure] {
-        let (actors, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 200)
+        let (actors, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 100)
         var micros: [Double] = []
         for kind in ["unindexed", "indexed"] {
-            let bench = try await BenchNode()
+            let bench = try await BenchNode(polls: false)
             defer { bench.remove() }
             try await bench.performAll(kind, 0..<actors, .action("touch", input: .null))
             // Each measurement includes the time to apply its records, and no earlier ones.
             try await Task.sleep(for: .seconds(1.5))
-            let began = processorSeconds
+            let began = ProcessorTime.seconds
             for _ in 0..<rounds {
                 try await bench.performAll(kind, 0..<actors, .action("touch", input: .null))
             }
             try await Task.sleep(for: .seconds(1.5))
-            micros.append((processorSeconds - began) * 1e6 / Double(actors * rounds))
+            micros.append((ProcessorTime.seconds - began) * 1e6 / Double(actors * rounds))
             try await bench.stop()
         }
         let added = micros[1] - micros[0]
@@ -115,9 +113,9 @@ extension Sections {
             try await bench.performAll("purchase", 0..<min(count, 3_000), .action("touch", input: .null))
             try await bench.allAsleep()
             try await Task.sleep(for: .seconds(1))
-            let began = processorSeconds
+            let began = ProcessorTime.seconds
             _ = await bench.node.host.figures()
-            millis.append((processorSeconds - began) * 1e3)
+            millis.append((ProcessorTime.seconds - began) * 1e3)
         }
         return Figure(
             "  CPU for /metrics, p50", millis.median, "ms", wanted: ("<= 20 ms", millis.median <= 20))
@@ -129,34 +127,5 @@ extension Sections {
             millis.append(try await ContinuousClock().measure { try await body() }.inSeconds * 1e3)
         }
         return millis.median
-    }
-
-    private static var processorSeconds: Double {
-        var time = timespec()
-        clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)
-        return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
-    }
-}
-
-extension BenchNode {
-    /// Sends one request to each of the actors whose keys are the numbers, and waits for all responses.
-    fileprivate func performAll(
-        _ kind: String, _ numbers: Range<Int>, _ operation: ActorRequest.Operation
-    ) async throws {
-        let targets = try numbers.map { try Self.address(kind, "\($0)") }
-        let progress = Mutex<(left: Int, failure: ActorError?)>((targets.count, nil))
-        await withUnsafeContinuation { (continuation: UnsafeContinuation<Void, Never>) in
-            for target in targets {
-                node.host.submit(ActorRequest(target: target, operation: operation)) { result in
-                    let isLast = progress.withLock { progress in
-                        if case .failure(let error) = result { progress.failure = error }
-                        progress.left -= 1
-                        return progress.left == 0
-                    }
-                    if isLast { continuation.resume() }
-                }
-            }
-        }
-        if let failure = progress.withLock({ $0.failure }) { throw failure }
     }
 }

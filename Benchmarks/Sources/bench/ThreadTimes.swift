@@ -43,6 +43,23 @@ struct ThreadTimes: Codable {
     }
 
     var shares: [(String, Double)] { micros.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
+
+    /// The time for each step, in total and for each group of threads.
+    func figures(steps: Double, microsMax: Int) -> [Figure] {
+        let total = micros.values.reduce(0, +) / steps
+        let target = ("<= \(microsMax) us", total <= Double(microsMax))
+        return [Figure("  CPU a step, all threads", total, "us", wanted: target)]
+            + shares.map { Figure("  CPU a step, \($0)", $1 / steps, "us") }
+    }
+}
+
+/// The processor time of all threads of this process, with the precision of the kernel's clock.
+enum ProcessorTime {
+    static var seconds: Double {
+        var time = timespec()
+        clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)
+        return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
+    }
 }
 
 /// Memory of this process.
