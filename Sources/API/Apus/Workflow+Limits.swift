@@ -1,7 +1,11 @@
 /// Steps whose attempts wait for a ``StepLimit``. A step's compensation waits for the same limit.
+///
+/// The released overloads cannot gain a parameter, so they forward to these implementations, which are
+/// inlined to save an asynchronous call.
 extension Workflow {
     /// Performs a side effect within a limit.
     @discardableResult
+    @inline(__always)
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
@@ -34,6 +38,7 @@ extension Workflow {
     }
 
     /// Performs a side effect that has no result within a limit.
+    @inline(__always)
     public mutating func step(
         _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
@@ -65,6 +70,7 @@ extension Workflow {
 
     /// Performs a side effect within a limit, then commits a turn.
     @discardableResult
+    @inline(__always)
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
@@ -97,6 +103,7 @@ extension Workflow {
     }
 
     /// Performs a side effect that has no result within a limit, then commits a turn.
+    @inline(__always)
     public mutating func step(
         _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),

@@ -15,8 +15,9 @@ extension Workflow {
     /// receives nil instead of the result.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), ephemeral: Bool = false, rollbackOnFailure: Bool,
+        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        ephemeral: Bool = false, rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable () async throws -> Value,
         rollback: @escaping @Sendable (Value?) async throws -> Void
     ) async throws -> Value {
@@ -24,28 +25,31 @@ extension Workflow {
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
-                rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure))
+                rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure,
+                limit: limit))
         return try record(of: name).value(of: result, as: Value.self)
     }
 
     /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), ephemeral: Bool = false, rollbackOnFailure: Bool,
+        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        ephemeral: Bool = false, rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
         rollback: @escaping @Sendable (Value?) async throws -> Void
     ) async throws -> Value {
         try await step(
-            name, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, rollback: rollback)
     }
 
     /// Performs an effect and commits its result; the compensation can run even without a result.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable () async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
         rollback: @escaping @Sendable (Value?) async throws -> Void
@@ -54,29 +58,32 @@ extension Workflow {
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: false, effect: Self.recording(effect), commit: committing(commit, of: name),
-                rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure))
+                rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure,
+                limit: limit))
         return try record(of: name).value(of: result, as: Value.self)
     }
 
     /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
         rollback: @escaping @Sendable (Value?) async throws -> Void
     ) async throws -> Value {
         try await step(
-            name, retry: retry, retryIf: retryIf, timeout: timeout,
+            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,
             rollback: rollback)
     }
 
     /// Performs an effect and its commit turn; the compensation can run even if the step fails.
     public mutating func step(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable () async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: @escaping @Sendable () async throws -> Void
@@ -85,19 +92,21 @@ extension Workflow {
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: false, effect: Self.recording(effect), commit: committing(commit),
-                rollback: Self.undoing(rollback), rollsBackFailure: rollbackOnFailure))
+                rollback: Self.undoing(rollback), rollsBackFailure: rollbackOnFailure,
+                limit: limit))
     }
 
     /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     public mutating func step(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), rollbackOnFailure: Bool,
+        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: @escaping @Sendable () async throws -> Void
     ) async throws {
         try await step(
-            name, retry: retry, retryIf: retryIf, timeout: timeout,
+            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,
             rollback: rollback)
     }

@@ -22,12 +22,9 @@ extension Workflow {
         _ effect: @escaping @Sendable () async throws -> Value,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
-        let result = try await driver.step(
-            StepRequest(
-                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: ephemeral,
-                effect: Self.recording(effect), commit: nil, rollback: undoing(rollback, of: name)))
-        return try record(of: name).value(of: result, as: Value.self)
+        try await step(
+            name, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral, effect,
+            rollback: rollback)
     }
 
     /// Performs a side effect that has no result.
@@ -40,13 +37,9 @@ extension Workflow {
         _ effect: @escaping @Sendable () async throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
-        _ = try await driver.step(
-            StepRequest(
-                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: ephemeral,
-                effect: Self.recording(effect), commit: nil,
-                rollback: Self.undoing(rollback),
-                rollsBackFailure: rollbackOnFailure))
+        try await step(
+            name, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            rollbackOnFailure: rollbackOnFailure, effect, rollback: rollback)
     }
 
     /// Performs a side effect, then commits its result together with a turn that runs exactly once.
@@ -57,12 +50,9 @@ extension Workflow {
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
-        let result = try await driver.step(
-            StepRequest(
-                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.recording(effect), commit: committing(commit, of: name),
-                rollback: undoing(rollback, of: name)))
-        return try record(of: name).value(of: result, as: Value.self)
+        try await step(
+            name, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, effect, commit: commit,
+            rollback: rollback)
     }
 
     /// Performs a side effect that has no result, then commits a turn that runs exactly once.
@@ -72,11 +62,9 @@ extension Workflow {
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
-        _ = try await driver.step(
-            StepRequest(
-                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.recording(effect), commit: committing(commit),
-                rollback: Self.undoing(rollback)))
+        try await step(
+            name, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, effect, commit: commit,
+            rollback: rollback)
     }
 
     /// Changes the actor in one turn, exactly once, and records the result.
