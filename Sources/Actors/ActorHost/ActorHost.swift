@@ -68,8 +68,8 @@ public final class ActorHost: ActorService {
             shard.partitions.onServing = { [weak self] partition in
                 self?.retryMessages(to: partition)
                 review.add(partition)
-                self?.backfill?.yield(partition)
             }
+            shard.partitions.requestBackfill = { [weak self] in self?.backfill?.yield($0) }
             shard.ask = { [weak self] request, reply in
                 guard let self else { return reply(.failure(.stopping)) }
                 (router() ?? self).submit(request, reply: reply)

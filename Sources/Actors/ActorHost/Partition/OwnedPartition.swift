@@ -203,6 +203,7 @@ final class OwnedPartition: @unchecked Sendable {
         claims.resume()
         limiter.resume()
         shard.partitions.onServing(id)
+        shard.partitions.requestBackfill(id)
         dispatcher.resume()
     }
 

@@ -15,6 +15,8 @@ final class PartitionTable {
     /// Partitions that are not served yet, plus overdue actors that have not been woken. Read on any thread.
     let startsLeft = Atomic<Int>(0)
     var onServing: (PartitionID) -> Void = { _ in }
+    /// Derives the search attributes that a partition's stored actors lack.
+    var requestBackfill: (PartitionID) -> Void = { _ in }
     var failedReads = RareLine(every: .seconds(10))
     var diskRejections = RareLine(every: .seconds(60))
     let sweeps = SweepTimers()

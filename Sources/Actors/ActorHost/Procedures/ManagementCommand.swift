@@ -194,7 +194,9 @@ struct ManagementCommand {
         actor.whenCommitted { actor.log.actors.unload(actor) }
         // The actor may not wake again, so the backfill derives the attributes that a restore has deleted.
         guard !actor.kind.attributeSchema.isEmpty, actor.parts.attributes.record == nil else { return }
-        actor.whenGone { [log = actor.log] in if log.isServing { log.shard.partitions.onServing(log.id) } }
+        actor.whenGone { [log = actor.log] in
+            if log.isServing { log.shard.partitions.requestBackfill(log.id) }
+        }
     }
 }
 
