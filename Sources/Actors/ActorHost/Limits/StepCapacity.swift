@@ -30,6 +30,7 @@ final class StepCapacity {
     private var entryCount = 0
     /// Partitions whose claims have changes that are in no record yet.
     var unrecorded: [OwnedPartition] = []
+    let starts = DeferredStarts()
 
     init(_ settings: HostSettings) {
         runningMax = max(1, settings.runningStepsMax / settings.shards)
@@ -45,17 +46,22 @@ final class StepCapacity {
     /// Whether so many steps wait that a new one will not start soon.
     var hasLongQueue: Bool { waitingForLimit + waitingForNode > 2_000 }
 
+    /// How many more child runs the backlog accepts.
+    var roomForChildren: Int {
+        isShortOfMemory ? 0 : waitingMax - waitingForLimit - waitingForNode - starts.starting
+    }
+
     func attemptStarted() { running += 1 }
     func attemptEnded() { running -= 1 }
 
     /// Throws if the shard accepts no more actors from clients.
     func admitActor(for request: ShardRequest) throws(ActorError) {
-        // A call from a run was accepted earlier, and an error would fail that run.
+        // A call from a run was accepted earlier, and an error would fail that run. See `starts`.
         guard !request.isKeptCall else { return }
         if isShortOfMemory {
             throw ActorError(.nodeOverloaded, "the node is close to its memory limit; try again later")
         }
-        guard waitingForLimit + waitingForNode < waitingMax else {
+        guard waitingForLimit + waitingForNode + starts.count < waitingMax else {
             throw ActorError(.nodeOverloaded, "too many steps are waiting to start; try again later")
         }
     }
@@ -99,6 +105,7 @@ final class StepCapacity {
     /// Called at the end of each round, before the shard's records leave.
     func endRound(of shard: Shard) {
         if entryCount > 0, !shard.stop.holdsSteps { offerFreeCapacity() }
+        if starts.count > 0 { starts.release(upTo: min(roomForChildren, Self.offersPerRoundMax), on: shard) }
         while let log = unrecorded.popLast() { log.claims.recordChanges() }
     }
 

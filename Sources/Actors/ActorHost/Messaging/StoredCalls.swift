@@ -56,7 +56,28 @@ final class StoredCalls {
         }
     }
 
+    /// Executes a call, unless it must wait for room in the shard's backlog.
     private func perform(_ message: ActorMessage, _ place: MessagePlace) {
+        guard !log.isOver else { return }
+        let (capacity, child) = (shard.live.capacity, message.target)
+        if capacity.starts.contains(child) {
+            capacity.starts.add(message, at: place)
+            // A cancellation must neither overtake the start nor wait for the backlog.
+            if !message.startsRun { capacity.starts.release(child, on: shard) }
+        } else if capacity.starts.count > 0 || capacity.roomForChildren <= 0, message.startsRun,
+            !exists(child)
+        {
+            capacity.starts.add(message, at: place)
+        } else {
+            execute(message, place)
+        }
+    }
+
+    private func exists(_ address: ActorAddress) -> Bool {
+        log.actors[address] != nil || (try? shard.store.actor(at: address, in: log.id))?.isTombstone == false
+    }
+
+    func execute(_ message: ActorMessage, _ place: MessagePlace) {
         guard case .call(let action, let input) = message.content else { return }
         let child = action == ChildCall.action ? try? ChildCall.decode(input) : nil
         var operation = ActorRequest.Operation(calling: action, input: Payload(input))
@@ -88,6 +109,7 @@ final class StoredCalls {
         }
         (work.parent, work.sender) = (child?.parent, message.sender)
         shard.handle(work)
+        if case .getOrCreate = operation { shard.live.capacity.starts.noteCreation(in: log) }
     }
 
     private static let childStarted = ActorReply.output(Payload("true"))
@@ -145,6 +167,15 @@ final class StoredCalls {
 
 extension ActorRequest.Operation {
     fileprivate var isSteering: Bool { if case .steer = self { true } else { false } }
+}
+
+extension ActorMessage {
+    fileprivate var startsRun: Bool {
+        guard case .call(let action, let input) = content else { return false }
+        guard action == ChildCall.action else { return action == ActorRequest.Operation.startAction }
+        if case .start? = try? ChildCall.decode(input).request { return true }
+        return false
+    }
 }
 
 extension MessagePlace {

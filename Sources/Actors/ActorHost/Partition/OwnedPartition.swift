@@ -276,6 +276,7 @@ final class OwnedPartition: @unchecked Sendable {
         shard.round.withdraw(id)
         actors.loseAll()
         claims.end()
+        shard.live.capacity.starts.removeAll(of: self)
         for request in open.all { request.reply(.failure(.moved)) }
         for (_, release) in exchange(&gate, with: []) { release.drop() }
         subscriptions.endAll(.moved)

@@ -1,6 +1,9 @@
 import ActorHost
 import Apus
+import ApusIdentifiers
+import ByteCoding
 import ClientProtocol
+import PartitionStore
 import Synchronization
 import Testing
 import TimeAndChance
@@ -58,6 +61,64 @@ import WorkflowTrials
             #expect(try await node.call("lab", "e", "add", "1") == "1")
             _ = try await node.steer("lab", "b", .cancel(undoing: false))
             #expect(try await node.refusal("lab", "f", .getOrCreate(input: nil)) == nil)
+            return true
+        }
+    }
+
+    /// The actor `parent` starts `child` when it receives a job. All other actors call the service.
+    private var family: LabActor.Script {
+        { [service] workflow, _ in
+            guard workflow.key.parts == ["parent"] else {
+                return try await workflow.step("call", limit: .concurrency("api", 1), timeout: nil) {
+                    try await service.call()
+                }
+            }
+            _ = try await workflow.next("begin", from: \.jobs)
+            try await workflow.start("start", \Lab.lab, "child", endOfParent: .cancels)
+            try await workflow.awaitRun("end", \Lab.lab, "child")
+        }
+    }
+
+    /// Fills the backlog with `b` and `c`, and then makes the parent start its child.
+    private func deferChild(_ node: TrialNode<Lab>) async throws {
+        node.configure { $0.waitingStepsMax = 2 }
+        node.crash()
+        try await node.create("parent")
+        try await node.arrive("a")
+        try await node.until("a has started") { service.calls == ["a"] }
+        try await node.arrive("b", "c")
+        try await node.send("lab", "parent", "jobs", #""go""#)
+        let partition = node.store.identity.ring.partition(of: try #require(ActorAddress(path: "lab/child")))
+        try await node.until("the start is stored") {
+            !node.store.items(of: .partition, in: partition, space: .call).isEmpty
+        }
+        #expect(try await node.refusal("lab", "child", .describe) == "actor.not_found")
+    }
+
+    private func awaitChild(_ node: TrialNode<Lab>, _ status: String) async throws {
+        try await node.until("the child exists") { try await node.refusal("lab", "child", .describe) == nil }
+        try await node.expect("child", status)
+    }
+
+    @Test(arguments: [false, true]) func aChildRunWaitsForRoomInTheBacklog(crashes: Bool) async throws {
+        try await live(family) { node in
+            try await deferChild(node)
+            if crashes { node.crash() }
+            service.finish()
+            try await awaitChild(node, "completed")
+            try await node.expect("parent", "completed")
+            #expect(service.calls.count { $0 == "child" } == 1)
+            return true
+        }
+    }
+
+    @Test func aCancellationReachesAChildWhoseStartWaits() async throws {
+        try await live(family) { node in
+            try await deferChild(node)
+            _ = try await node.steer("lab", "parent", .cancel(undoing: false))
+            try await awaitChild(node, "cancelled")
+            try await node.expectQueue("a | b c")
+            #expect(service.calls == ["a"])
             return true
         }
     }
