@@ -9,7 +9,12 @@ package enum LimitMessage: Hashable, Sendable {
     case acquire(step: String, rule: LimitRule, cost: UInt64)
     /// Frees the slot, or the place in the queue, of the `acquire` with this message number.
     case release(number: UInt64, pauseMicros: UInt64)
+    /// Asks about the `acquire` with this message number. The limit repeats its grant, responds with
+    /// `lostReply` if it does not have the step, and does not respond while the step waits.
+    case check(number: UInt64)
 
+    /// The reply of a grant is empty.
+    package static let lostReply: [UInt8] = [1]
     package static let action = "apus:limit"
     private static let version: UInt8 = 1
 
@@ -26,6 +31,9 @@ package enum LimitMessage: Hashable, Sendable {
             writer.byte(2)
             writer.varint(number)
             writer.varint(pauseMicros)
+        case .check(let number):
+            writer.byte(3)
+            writer.varint(number)
         }
         return writer.bytes
     }
@@ -40,6 +48,7 @@ package enum LimitMessage: Hashable, Sendable {
                 step: try reader.string(), rule: try LimitRule(from: &reader),
                 cost: try LimitRule.count(&reader))
         case 2: message = .release(number: try reader.varint(), pauseMicros: try reader.varint())
+        case 3: message = .check(number: try reader.varint())
         case let tag: throw .unknown(what: "limit message", value: UInt64(tag))
         }
         try reader.finish()

@@ -23,6 +23,7 @@ package struct LimitQueue: Sendable {
     static let grantsMax = 256
     private static let congestionMicros: UInt64 = 50_000
     private static let auditMicros: UInt64 = 60_000_000
+    private static let auditMicrosMax: UInt64 = 600_000_000
 
     package let key: String
     private(set) var header = LimitHeader()
@@ -52,6 +53,15 @@ package struct LimitQueue: Sendable {
 
     private func waiter(_ id: LimitEntry.ID) -> LimitEntry? {
         waiters[id].flatMap { try? LimitEntry.decode($0) }
+    }
+
+    /// The response to `LimitMessage.check`; nil while the step waits.
+    package func reply(toCheckOf id: LimitEntry.ID, by actor: ActorID) -> [UInt8]? {
+        // A partition that has lost records reuses message numbers.
+        guard let entry = holders[id] ?? waiter(id), entry.actor == actor else {
+            return LimitMessage.lostReply
+        }
+        return entry.isHolder ? [] : nil
     }
 
     // MARK: Events
@@ -123,15 +133,15 @@ package struct LimitQueue: Sendable {
         return progress
     }
 
-    /// Repeats the grants of long-standing holders while steps wait. A partition releases a slot that it does
-    /// not know, so a slot is recovered even if a forced promotion has lost its claim.
+    /// Repeats the grants of long-standing holders. A partition releases a slot that it does not know, so a
+    /// slot is recovered even if a forced promotion has lost its claim or its release.
     private mutating func audit(at now: UInt64) -> [LimitEntry] {
-        auditAt = waiters.isEmpty || holders.isEmpty ? nil : auditAt ?? now + Self.auditMicros
+        auditAt = holders.isEmpty ? nil : auditAt ?? now + Self.auditMicros
         guard let due = auditAt, due <= now else { return [] }
         let old = holders.values.filter { $0.since + Self.auditMicros <= now }.sorted {
             $0.sequence < $1.sequence
         }
-        auditAt = now + (old.first.map { now - $0.since } ?? Self.auditMicros)
+        auditAt = now + min(old.first.map { now - $0.since } ?? Self.auditMicros, Self.auditMicrosMax)
         return Array(old.prefix(Self.grantsMax))
     }
 

@@ -82,6 +82,16 @@ package final class MemoryStore: HostStore {
         return MemoryStore(copying: tables, of: self, crashAfter: left)
     }
 
+    /// What a new process finds after a forced promotion has returned one partition to an earlier state.
+    package func reopened(reverting partition: PartitionID, to earlier: MemoryStore) -> MemoryStore {
+        var tables = live.withLock { $0.tables }
+        let old = earlier.live.withLock { $0.tables }
+        tables.ends[partition] = old.ends[partition]
+        tables.rows[partition] = old.rows[partition]
+        tables.own[partition] = old.own[partition]
+        return MemoryStore(copying: tables, of: self, crashAfter: nil)
+    }
+
     /// Whether the number of records to crash after was reached.
     package var hasCrashedAsChosen: Bool { live.withLock { $0.isCrashed && $0.records == $0.crashAfter } }
 

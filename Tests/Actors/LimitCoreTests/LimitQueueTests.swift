@@ -135,6 +135,22 @@ private func rate(_ count: UInt64, perSeconds seconds: UInt64) -> LimitRule {
         #expect((1...8).map { _ in limit.advance(seconds: 60) } == [[1], [1], [], [1], [], [], [], [1]])
     }
 
+    @Test func holdersAreAuditedWithoutWaitersAndAtLeastEveryTenMinutes() throws {
+        var limit = Harness()
+        try limit.acquire(1, LimitRule(concurrency: 5))
+        #expect(limit.advance(seconds: 86_400) == [1])
+        #expect(limit.deadline == limit.now + 600_000_000)
+    }
+
+    @Test func aCheckRepeatsAGrantOrReportsALostRequest() throws {
+        var limit = Harness()
+        for number: UInt64 in [1, 2] { try limit.acquire(number, LimitRule(concurrency: 1)) }
+        func reply(_ number: UInt64, actor: UInt64 = 7) -> [UInt8]? {
+            limit.queue.reply(toCheckOf: Harness.id(number), by: ActorID(rawValue: actor))
+        }
+        #expect([reply(1), reply(2), reply(3), reply(2, actor: 8)] == [[], nil, [1], [1]])
+    }
+
     @Test(arguments: 1...20 as ClosedRange<UInt64>) func randomTrafficNeverExceedsABound(seed: UInt64) throws
     {
         var (random, limit) = (SplitMix64(seed: seed), Harness())
@@ -174,6 +190,7 @@ private func rate(_ count: UInt64, perSeconds seconds: UInt64) -> LimitRule {
         let messages: [(LimitMessage, [UInt8])] = [
             (.acquire(step: "a", rule: rule, cost: 2), [1, 1, 1, 97, 1, 3, 1, 10, 0xE8, 7, 2]),
             (.release(number: 9, pauseMicros: 4), [1, 2, 9, 4]),
+            (.check(number: 9), [1, 3, 9]),
         ]
         for (message, bytes) in messages {
             #expect(message.encoded() == bytes)

@@ -39,6 +39,7 @@ extension FuzzTarget {
     private static let limitMessages: [[UInt8]] = [
         LimitMessage.acquire(step: "ask", rule: limitRule, cost: 3).encoded(),
         LimitMessage.release(number: 300, pauseMicros: 1_000).encoded(),
+        LimitMessage.check(number: 300).encoded(),
         ClaimRecord(.ready, actor: .partition, address: limitUser, step: "ask", limit: "api", number: 4)
             .encoded(),
         Array(#"{"concurrency":3,"rate":10,"periodSeconds":0.5}"#.utf8),

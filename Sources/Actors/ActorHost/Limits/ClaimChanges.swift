@@ -13,6 +13,7 @@ struct ClaimChanges {
     enum Change {
         case acquire(LimitRule, cost: UInt64)
         case store
+        case check
         case remove(pauseMicros: UInt64)
     }
 
@@ -34,6 +35,7 @@ struct ClaimChanges {
                 claim.record.number = Self.send(message, for: claim, in: &body, outbox)
                 body.append(Self.store(claim))
             case .store: body.append(Self.store(claim))
+            case .check: _ = Self.send(.check(number: claim.record.number), for: claim, in: &body, outbox)
             case .remove(let pause):
                 _ = Self.send(
                     .release(number: claim.record.number, pauseMicros: pause), for: claim, in: &body, outbox)

@@ -34,24 +34,36 @@ final class Limiter {
         arm()
     }
 
-    /// Processes an `acquire` or a `release`, and records the stream position with its effect.
+    /// Processes a `LimitMessage`, and records the stream position with its effect.
     func receive(_ message: ActorMessage, at place: MessagePlace) {
         let position = log.inbox.note(place)
         guard case .call(_, let input) = message.content, let content = try? LimitMessage.decode(input) else {
             shard.logger.error("cannot decode a message from \(message.sender) to \(message.target)")
             return log.record([position])
         }
-        update(message.target, recording: [position]) { queue, now in
-            switch content {
-            case .acquire(let step, let rule, let cost):
+        switch content {
+        case .acquire(let step, let rule, let cost):
+            update(message.target, recording: [position]) { queue, now in
                 let entry = LimitEntry(
                     LimitEntry.ID(source: place.source, number: place.number), actor: message.life,
                     address: message.sender, step: step, cost: cost, since: now)
                 queue.acquire(entry, declaring: rule)
-            case .release(let number, let pause):
+            }
+        case .release(let number, let pause):
+            update(message.target, recording: [position]) { queue, now in
                 queue.release(
                     LimitEntry.ID(source: place.source, number: number), pauseMicros: pause, at: now)
             }
+        case .check(let number):
+            let queue = queues[message.target] ?? LimitQueue(key: message.target.limitKey)
+            let id = LimitEntry.ID(source: place.source, number: number)
+            guard let reply = queue.reply(toCheckOf: id, by: message.life) else {
+                return log.record([position])
+            }
+            let response = ActorMessage(
+                sender: message.target, target: message.sender, life: message.life,
+                content: .answer(to: number, reply: reply))
+            log.record([position, log.outbox.post(response).operation])
         }
     }
 

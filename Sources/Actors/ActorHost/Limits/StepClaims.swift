@@ -15,6 +15,7 @@ import WorkflowCore
 final class StepClaims {
     /// Identifies the timer for offers among those of the partition's actors.
     static let timerID = ActorID(rawValue: .max - 20)
+    static let auditTimerID = ActorID(rawValue: .max - 21)
     /// How long a replay may take to reach the step of an offer.
     private static let offerMicros: UInt64 = 10_000_000
     private static let reviewMicros: UInt64 = 1_000_000
@@ -26,6 +27,8 @@ final class StepClaims {
     /// May contain claims that have left the phase.
     private var offered: [StepClaim] = []
     private var changes = ClaimChanges()
+    private var audit = ClaimAudit()
+    private var isAuditScheduled = false
     private var nextSequence: UInt64 = 0
 
     init(_ log: OwnedPartition) {
@@ -53,11 +56,12 @@ final class StepClaims {
     func resume() {
         if changes.count > 0 { capacity.unrecorded.append(log) }
         if !offered.isEmpty { scheduleReview() }
+        if !byActor.isEmpty { scheduleAudit() }
     }
 
     func end() {
         for claim in byActor.values.joined() { capacity.move(claim, to: .removed) }
-        (byActor, offered, changes) = ([:], [], ClaimChanges())
+        (byActor, offered, changes, audit) = ([:], [], ClaimChanges(), ClaimAudit())
     }
 
     // MARK: Changes
@@ -73,7 +77,7 @@ final class StepClaims {
                 limit == nil ? .ready : .waiting, actor: actor, address: address, step: step,
                 limit: limit?.key))
         note(limit.map { .acquire($0.rule, cost: $0.cost) } ?? .store, of: claim)
-        if limit == nil { capacity.enqueue(claim) }
+        if limit == nil { capacity.enqueue(claim) } else if !isAuditScheduled { scheduleAudit() }
         return claim
     }
 
@@ -125,22 +129,30 @@ final class StepClaims {
 
     // MARK: Grants
 
-    /// Records a limit's grant together with the stream position.
+    /// Records a limit's response together with the stream position.
     func receive(_ grant: ActorMessage, at place: MessagePlace) {
         var operations = [log.inbox.note(place)]
         defer { log.record(operations) }
-        guard case .answer(let number, _) = grant.content else { return }
+        guard case .answer(let number, let reply) = grant.content else { return }
+        let isLost = reply == LimitMessage.lostReply
         let key = grant.sender.limitKey
         guard
             let claim = self[grant.life].first(where: { $0.record.number == number && $0.record.limit == key }
             )
         else {
+            if isLost { return }
             // The release has crossed the grant, or the log has lost the claim.
             let unknown = ClaimRecord(
                 .ready, actor: grant.life, address: grant.target, step: "", limit: key, number: number)
             return remove(insert(unknown))
         }
         guard claim.phase == .waitingForLimit else { return }
+        if isLost {
+            // Without its limit, the claim only wakes the step, which then requests a slot again.
+            claim.record.limit = nil
+            audit.noteLoss(at: key)
+            scheduleAudit()
+        }
         claim.record.stage = .ready
         operations.append(ClaimChanges.store(claim))
         capacity.enqueue(claim)
@@ -208,6 +220,25 @@ final class StepClaims {
         guard let stored, !stored.isTombstone, !WakeTime(stored: stored.wakeAt).isNow else { return }
         // The run requests its slot again when another program can load it.
         _ = shard.append(ActorCommit.record(of: stored.id, nil, [.wake(at: WakeTime.atOnce.stored)]), to: log)
+    }
+
+    // MARK: Lost requests
+
+    private func scheduleAudit() {
+        isAuditScheduled = true
+        log.timers.schedule(Self.auditTimerID, at: shard.reading.wall.rawValue + audit.delayMicros)
+    }
+
+    /// Asks the limits whether they still have the waiting steps.
+    func auditTimerFired() {
+        isAuditScheduled = false
+        for claim in audit.nextBatch(of: byActor.values.joined()) {
+            guard let limit = claim.record.limit.flatMap(ActorAddress.init(limit:)),
+                (try? log.outbox.checkRoom(for: [(limit, 1_024)])) != nil
+            else { continue }
+            note(.check, of: claim)
+        }
+        if byActor.isEmpty { audit = ClaimAudit() } else { scheduleAudit() }
     }
 
     // MARK: Descriptions

@@ -102,9 +102,14 @@ struct StepPermits {
         guard let claims = run.host.claims else { return .granted(nil) }
         let known = ownClaims.first { claim in
             claim.ticket.map { $0 == ticket }
-                ?? (claim.record.step == step && claim.record.limit == limit?.key)
+                ?? (claim.record.step == step && [limit?.key, nil].contains(claim.record.limit))
         }
-        if let known { return known.phase == .offered ? .granted(known) : .queued(known) }
+        if let known, known.record.limit == limit?.key {
+            return known.phase == .offered ? .granted(known) : .queued(known)
+        }
+        // A claim without the step's limit has no slot: the limit is new, or has lost the request. It is
+        // removed last, so that no record leaves the step without a claim.
+        defer { if let known { claims.remove(known) } }
         guard limit != nil || !claims.capacity.hasRoom else { return .granted(nil) }
         guard run.host.formatVersion >= .v3 else {
             // Older formats cannot store the queue, so the node's own limit does not apply yet.

@@ -157,6 +157,8 @@ final class Shard: @unchecked Sendable {
                     log.limiter.timerFired()
                 } else if key.actor == StepClaims.timerID {
                     log.claims.timerFired()
+                } else if key.actor == StepClaims.auditTimerID {
+                    log.claims.auditTimerFired()
                 } else {
                     log.actors.wake(key.actor)
                 }

@@ -83,6 +83,61 @@ import WorkflowTrials
         }
     }
 
+    @Test func aQuarantineFreesSlotsPlacesAndTheNodesCapacity() async throws {
+        try await live(oneCall) { node in
+            node.configure { $0.runningStepsMax = 1 }
+            node.crash()
+            try await node.arrive("a", "b", "c")
+            try await node.until("a has started") { service.calls == ["a"] }
+            for (key, queue) in [("b", "a | c"), ("a", "c |")] {
+                await node.host.quarantine(try #require(ActorAddress(path: "lab/\(key)")), "a turn trapped")
+                try await node.expect(key, "quarantined")
+                try await node.expectQueue(queue)
+            }
+            // The attempt of `a` has not returned, because quarantined code is not cancelled.
+            try await node.until("c has started") { service.calls == ["a", "c"] }
+            service.finish()
+            for key in ["a", "b"] {
+                #expect(try await node.steer("lab", key, .recover) == "done")
+                try await node.expect(key, "completed")
+            }
+            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            return true
+        }
+    }
+
+    @Test func aStepThatCrashesEveryProcessIsQuarantinedWithoutItsSlot() async throws {
+        try await live { workflow, log in
+            try await workflow.step("call", limit: .concurrency("api", 1)) { log.note("crash") }
+        } _: { node in
+            node.effects.when("crash") { [weak node] in node?.crash() }
+            try await node.create("a")
+            try await node.expect("a", "stalled")
+            #expect(try await node.describe("lab", "a").reason.contains("quarantined"))
+            #expect(node.effects.entries.count == 10)
+            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            return true
+        }
+    }
+
+    @Test func aStepThatIsCompensatedOnFailureWaitsForItsLimit() async throws {
+        try await live { workflow, log in
+            try await workflow.step("call", limit: .concurrency("api", 1), rollbackOnFailure: true) {
+                log.note("called")
+                return 7
+            } rollback: { (_: Int?) in
+            }
+        } _: { node in
+            try await node.override(#"{"concurrency":0}"#)
+            try await node.arrive("a")
+            #expect(node.effects.entries.isEmpty)
+            try await node.override("null")
+            try await node.expect("a", "completed")
+            #expect(node.effects.names == ["called"])
+            return true
+        }
+    }
+
     @Test(arguments: [false, true]) func aRestartFreesSlotsAndKeepsPlaces(isGraceful: Bool) async throws {
         try await live(oneCall) { node in
             try await node.arrive("a", "b", "c")

@@ -1,0 +1,141 @@
+import ActorHost
+import Apus
+import ApusIdentifiers
+import ByteCoding
+import ClientProtocol
+import PartitionStore
+import StoreInMemory
+import Testing
+import TimeAndChance
+import WorkflowTrials
+
+/// A forced promotion returns one partition to an earlier state: that of the limit, or that of the steps.
+@Suite struct LimitsAfterLostRecordsTests {
+    enum Side: CaseIterable { case limit, steps }
+
+    /// The limit's partition, and three actors that share another partition.
+    private struct Placement {
+        let limit: PartitionID
+        let steps: PartitionID
+        let keys: [String]
+
+        init(_ node: TrialNode<Lab>) throws {
+            let ring = node.store.identity.ring
+            let limit = ring.partition(of: try #require(ActorAddress(limit: "api")))
+            let steps = PartitionID((Int(limit.rawValue) + 1) % ring.partitionCount)
+            let keys = (0..<200).map { "k\($0)" }.filter { key in
+                ActorAddress(path: "lab/\(key)").map { ring.partition(of: $0) } == steps
+            }
+            try #require(keys.count >= 3)
+            (self.limit, self.steps, self.keys) = (limit, steps, Array(keys.prefix(3)))
+        }
+    }
+
+    private let service = SlowService()
+
+    private var oneCall: LabActor.Script {
+        { [service] workflow, _ in
+            try await workflow.step("call", limit: .concurrency("api", 1), timeout: nil) {
+                try await service.call()
+            }
+        }
+    }
+
+    /// Advances time whenever the node is idle, until the condition holds.
+    private func advance(
+        _ node: TrialNode<Lab>, by step: Duration, until what: String, _ condition: () async throws -> Bool
+    ) async throws {
+        try await node.until(what) {
+            if try await condition() { return true }
+            if await !node.host.activity().isBusy { node.clock.advance(by: step) }
+            return false
+        }
+    }
+
+    /// Returns a copy of the store when no message is left that a partition could send again.
+    private func settledStore(_ node: TrialNode<Lab>) async throws -> MemoryStore {
+        var copy = node.store
+        try await advance(node, by: .seconds(1), until: "the outboxes are empty") {
+            copy = node.store.reopened()
+            // Number 0 of each stream is its watermark.
+            return (0..<copy.identity.ring.partitionCount).allSatisfy { partition in
+                copy.items(of: .partition, in: PartitionID(partition), space: .outbox)
+                    .allSatisfy { item in item.id.suffix(8).allSatisfy { $0 == 0 } }
+            }
+        }
+        return copy
+    }
+
+    /// - Parameter side: the limit loses the requests, or the steps' partition loses the grants.
+    @Test(arguments: Side.allCases, [false, true])
+    func waitingRunsRequestTheirSlotsAgain(side: Side, areAwake: Bool) async throws {
+        service.finish()
+        try await live(oneCall) { node in
+            let placement = try Placement(node)
+            try await node.override(#"{"concurrency":0}"#)
+            var earlier = try await settledStore(node)
+            for key in placement.keys { try await node.arrive(key) }
+            if side == .steps {
+                earlier = try await settledStore(node)
+                try await node.override("null")
+                for key in placement.keys { try await node.expect(key, "completed") }
+            }
+            let lossy = side == .limit ? placement.limit : placement.steps
+            node.replaceStore(by: try await settledStore(node).reopened(reverting: lossy, to: earlier))
+            try await node.override("null")
+            try await advance(node, by: .seconds(5), until: "all runs have completed") {
+                var statuses: Set<String> = []
+                for key in placement.keys {
+                    if areAwake { _ = try await node.call("lab", key, "count") }
+                    statuses.insert(try await node.describe("lab", key).status)
+                }
+                return statuses == ["completed"]
+            }
+            try await advance(node, by: .seconds(5), until: "nothing is stored") {
+                node.storedLimitItems == 0
+            }
+            #expect(service.calls.count == (side == .limit ? 3 : 6))
+            return true
+        }
+    }
+
+    /// - Parameter side: the limit loses the release, or the steps' partition loses the run.
+    @Test(arguments: Side.allCases) func aSlotWithoutAStepIsReleased(side: Side) async throws {
+        try await live(oneCall) { node in
+            let placement = try Placement(node)
+            var earlier = try await settledStore(node)
+            try await node.arrive(placement.keys[0])
+            try await node.until("the step has started") { service.calls.count == 1 }
+            if side == .limit {
+                earlier = try await settledStore(node)
+                service.finish()
+                try await node.expect(placement.keys[0], "completed")
+            }
+            let lossy = side == .limit ? placement.limit : placement.steps
+            node.replaceStore(by: try await settledStore(node).reopened(reverting: lossy, to: earlier))
+            #expect(try await node.queue() == "\(placement.keys[0]) |")
+            try await advance(node, by: .seconds(5), until: "nothing is stored") {
+                node.storedLimitItems == 0
+            }
+            #expect(try await node.queue() == "|")
+            return true
+        }
+    }
+
+    @Test func checksDoNotChangeAnIntactQueue() async throws {
+        try await live(oneCall) { node in
+            try await node.arrive("a", "b", "c")
+            try await node.until("a has started") { service.calls == ["a"] }
+            for _ in 0..<3 {
+                node.clock.advance(by: .minutes(10))
+                try await node.until("the timers have fired") { await !node.host.activity().isBusy }
+                _ = try await settledStore(node)
+                #expect(try await node.queue() == "a | b c")
+            }
+            service.finish()
+            try await node.expect("c", "completed")
+            #expect(service.calls == ["a", "b", "c"])
+            return true
+        }
+    }
+}
