@@ -4,13 +4,21 @@ import ApusAgents
 struct Agents: Feature {
     enum Operation: Codable { case generate(Int) }
 
-    /// Calls `remember` with the prompt's number, and then repeats the result.
+    /// Calls `remember` with the prompt's number, and then repeats the result. If the MCP tool `echo` is
+    /// offered, the number passes through it first.
     private struct Model: ChatModel {
         func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
+            var call = ToolCall(id: "1", name: "remember", arguments: request.messages.last?.text ?? "")
             if let result = request.messages.last?.toolResults.first {
-                return ModelResponse(message: .assistant(result.content), finishReason: .stop)
+                guard result.content.hasPrefix("{") else {
+                    // No tool call has the value -1, so `check` reports an error of a tool.
+                    let text = result.isError ? "-1" : result.content
+                    return ModelResponse(message: .assistant(text), finishReason: .stop)
+                }
+                call = ToolCall(id: "2", name: "remember", arguments: result.content)
+            } else if request.tools.contains(where: { $0.name == "server_echo" }) {
+                call = ToolCall(id: "1", name: "server_echo", arguments: call.arguments)
             }
-            let call = ToolCall(id: "1", name: "remember", arguments: request.messages.last?.text ?? "")
             return ModelResponse(
                 message: ChatMessage(role: .assistant, parts: [.toolCall(call)]), finishReason: .toolCalls)
         }
@@ -23,6 +31,7 @@ struct Agents: Feature {
     static func randomOperation(_ dice: inout Dice) -> Operation { .generate(dice.id()) }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
+        try await ToolService.start()
         try await actor.enqueue("jobs", Call(Self.self, operation).json)
     }
 
@@ -41,8 +50,10 @@ struct Agents: Feature {
             turn.append(value, to: calls)
             return value
         }
+        var tools = [remember]
+        if id.isMultiple(of: 2), let client = ToolService.client { tools.append(.mcp("server", client)) }
         let answer = try await workflow.generate(
-            "agent", model: Model(), messages: [.user(#"{"value":\#(id)}"#)], tools: [remember],
+            "agent", model: Model(), messages: [.user(#"{"value":\#(id)}"#)], tools: tools,
             output: Int.self)
         try await workflow.turn("answer") { $0.append(answer.output, to: answers) }
         return answer.output

@@ -1,0 +1,43 @@
+import ApusAgents
+import Foundation
+import StubHTTPServer
+import Synchronization
+
+/// An MCP server whose only tool, `echo`, returns its arguments. It has no state, so all scripts share it.
+enum ToolService {
+    private struct Request: Decodable {
+        struct Parameters: Decodable { var arguments: [String: Int]? }
+        var id: Int
+        var method: String
+        var params: Parameters?
+    }
+
+    private static let connection = Task {
+        let server = try await StubHTTPServer { request, response in
+            let request = try JSONDecoder().decode(Request.self, from: Data(request.body))
+            let body = #"{"jsonrpc":"2.0","id":\#(request.id),"result":\#(result(of: request))}"#
+            try await response.send(headers: ["Content-Type": "application/json"], body: Array(body.utf8))
+        }
+        return (server: server, client: MCPClient(server.url + "/mcp"))
+    }
+
+    private static let started = Mutex<MCPClient?>(nil)
+
+    /// Nil until `start` has returned. A run cannot await the server outside a step.
+    static var client: MCPClient? { started.withLock { $0 } }
+
+    static func start() async throws {
+        let client = try await connection.value.client
+        started.withLock { $0 = client }
+    }
+
+    private static func result(of request: Request) -> String {
+        switch request.method {
+        case "server/discover": return #"{"supportedVersions":["2026-07-28"]}"#
+        case "tools/list": return #"{"tools":[{"name":"echo","inputSchema":{"type":"object"}}]}"#
+        default:
+            let value = request.params?.arguments?["value"] ?? -1
+            return #"{"content":[{"type":"text","text":"{\"value\":\#(value)}"}]}"#
+        }
+    }
+}
