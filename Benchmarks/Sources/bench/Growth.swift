@@ -86,7 +86,7 @@ enum Growth {
             let began = ProcessorTime.seconds
             try await body(round)
             // A search makes the state store apply its backlog now instead of within a second.
-            _ = try await client.blob.count(by: [.status])
+            _ = try await client.blob.count()
             try await bench.allApplied()
             if round > 0 { micros.append((ProcessorTime.seconds - began) * 1e6 / Double(operations)) }
         }
