@@ -2,39 +2,7 @@ import DequeModule
 
 /// The queues of one actor: which messages wait, in which order they are taken. Decisions only.
 public struct MailboxCore: Sendable {
-    private struct Queue: Sendable {
-        /// In the order in which they are taken: by priority, then by number.
-        var ready: Deque<QueuedMessage> = []
-        /// Not to be taken before their time, the next one first.
-        var hidden: [QueuedMessage] = []
-
-        var count: Int { ready.count + hidden.count }
-
-        mutating func insert(_ message: QueuedMessage) {
-            guard message.visibleAt == 0 else {
-                let place = hidden.firstIndex { message.visibleAt < $0.visibleAt } ?? hidden.endIndex
-                return hidden.insert(message, at: place)
-            }
-            guard let last = ready.last, message.isBefore(last) else { return ready.append(message) }
-            var (low, high) = (ready.startIndex, ready.endIndex)
-            while low < high {
-                let middle = (low + high) / 2
-                if message.isBefore(ready[middle]) { high = middle } else { low = middle + 1 }
-            }
-            ready.insert(message, at: low)
-        }
-
-        mutating func show(at time: UInt64) {
-            while let first = hidden.first, first.visibleAt <= time {
-                hidden.removeFirst()
-                var message = first
-                message.visibleAt = 0
-                insert(message)
-            }
-        }
-    }
-
-    private var queues: [String: Queue] = [:]
+    private var queues: [String: MessageQueue] = [:]
     private var nextNumber: UInt64 = 1
 
     public init() {}
@@ -51,7 +19,7 @@ public struct MailboxCore: Sendable {
 
     /// Takes up a stored message, or puts one back that was taken.
     public mutating func restore(_ message: QueuedMessage) {
-        queues[message.queue, default: Queue()].insert(message)
+        queues[message.queue, default: MessageQueue()].insert(message)
         nextNumber = max(nextNumber, message.number + 1)
     }
 
@@ -73,7 +41,7 @@ public struct MailboxCore: Sendable {
             number: nextNumber, queue: queue, body: body, enqueuedAt: time, requester: requester,
             visibleAt: visibleAt, priority: priority, keyHash: keyHash, sender: sender)
         nextNumber += 1
-        queues[queue, default: Queue()].insert(message)
+        queues[queue, default: MessageQueue()].insert(message)
         return message
     }
 
@@ -87,7 +55,7 @@ public struct MailboxCore: Sendable {
 
     /// The ready and the delayed messages of a queue, in the order of their numbers.
     public func messages(in name: String) -> [QueuedMessage] {
-        queues[name].map { ($0.hidden + $0.ready).sorted { $0.number < $1.number } } ?? []
+        queues[name].map { (Array($0.hidden) + $0.ready).sorted { $0.number < $1.number } } ?? []
     }
 
     /// Makes the delayed messages of a queue ready whose time has come.
@@ -106,26 +74,14 @@ public struct MailboxCore: Sendable {
 
     /// Removes the messages of a queue that came before that time.
     public mutating func expire(_ queue: String, before time: UInt64) -> [QueuedMessage] {
-        guard let found = queues[queue] else { return [] }
-        let expired = (Array(found.ready) + found.hidden).filter { $0.enqueuedAt < time }
-        guard !expired.isEmpty else { return [] }
-        queues[queue]?.ready.removeAll { $0.enqueuedAt < time }
-        queues[queue]?.hidden.removeAll { $0.enqueuedAt < time }
-        return expired.sorted { $0.number < $1.number }
+        queues[queue]?.expire(before: time).sorted { $0.number < $1.number } ?? []
     }
 
     /// Names who waits for the completion of a message.
     /// - Returns: the message; nil if it is in no queue.
     public mutating func setRequester(_ requester: [UInt8], of number: UInt64) -> QueuedMessage? {
-        for name in queues.keys {
-            if let place = queues[name]?.ready.firstIndex(where: { $0.number == number }) {
-                queues[name]?.ready[place].requester = requester
-                return queues[name]?.ready[place]
-            }
-            if let place = queues[name]?.hidden.firstIndex(where: { $0.number == number }) {
-                queues[name]?.hidden[place].requester = requester
-                return queues[name]?.hidden[place]
-            }
+        for name in Array(queues.keys) {
+            if let message = queues[name]?.setRequester(requester, of: number) { return message }
         }
         return nil
     }
@@ -138,21 +94,18 @@ public struct MailboxCore: Sendable {
     }
 
     /// Removes a message from its queue.
-    public mutating func remove(_ number: UInt64) {
-        for name in queues.keys {
-            queues[name]?.ready.removeAll { $0.number == number }
-            queues[name]?.hidden.removeAll { $0.number == number }
-        }
-    }
+    public mutating func remove(_ message: QueuedMessage) { queues[message.queue]?.remove(message) }
+
+    /// Removes a message whose queue is not known. This examines all messages.
+    public mutating func remove(_ number: UInt64) { _ = removeAll { $0.number == number } }
 
     /// Removes the messages that were taken before and put back.
     public mutating func removeRedelivered() -> [QueuedMessage] {
-        let found = queues.values.flatMap { Array($0.ready) + $0.hidden }.filter { $0.delivery > 1 }
-        for message in found {
-            queues[message.queue]?.ready.removeAll { $0.number == message.number }
-            queues[message.queue]?.hidden.removeAll { $0.number == message.number }
-        }
-        return found.sorted { $0.number < $1.number }
+        removeAll { $0.delivery > 1 }.sorted { $0.number < $1.number }
+    }
+
+    private mutating func removeAll(where matches: (QueuedMessage) -> Bool) -> [QueuedMessage] {
+        Array(queues.keys).flatMap { queues[$0]?.removeAll(where: matches) ?? [] }
     }
 
     /// Bytes of messages that are taken at once, at the most; one larger message is taken alone.
@@ -170,7 +123,7 @@ public struct MailboxCore: Sendable {
                 guard let first = queues[name]?.ready.first else { continue }
                 if next.map({ first.isBefore($0) }) ?? true { next = first }
             }
-            guard let next, let message = queues[next.queue]?.ready.popFirst() else { break }
+            guard let next, let message = queues[next.queue]?.popFirst() else { break }
             // The history entry stores more than the body. The constant also keeps the number of messages
             // below the limit of the entry's decoder.
             bytes += 48 + message.queue.utf8.count + message.body.count + (message.requester?.count ?? 0)

@@ -260,6 +260,7 @@ final class QueuePart: ActorPart {
     /// Makes the delayed messages that are due available for `mailbox.ready`.
     func reveal(in queue: String, at time: UInt64) { mailbox.reveal(in: queue, at: time) }
 
+    func remove(_ message: QueuedMessage) { mailbox.remove(message) }
     func remove(_ number: UInt64) { mailbox.remove(number) }
 
     func removeRedelivered() -> [QueuedMessage] { mailbox.removeRedelivered() }
@@ -326,7 +327,7 @@ final class QueuePart: ActorPart {
             queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
             sender: message.sender)
         guard let queued = enqueue(outgoing, host) else { return nil }
-        mailbox.remove(message.number)
+        mailbox.remove(message)
         return .put(queued)
     }
 

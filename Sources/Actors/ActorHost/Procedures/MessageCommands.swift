@@ -24,7 +24,7 @@ struct MessageCommands {
             return Self.missing(number, queue)
         }
         let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
-        queues.remove(number)
+        queues.remove(message)
         let operations = [.deleteMessage(number)] + queues.answer(message.requester, .failure(error), actor)
         let change = RunChange(operations: operations) { actor.tellWaiters(of: number, .failure(error)) }
         actor.record(change + confirm("message \(number) in queue \"\(queue)\" was cancelled"))

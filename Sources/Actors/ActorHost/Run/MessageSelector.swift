@@ -29,7 +29,7 @@ final class MessageSelector {
             if let matches = filter.matches, !host.enter(.value, { matches(message.body) }) {
                 rejected.insert(message.number)
             } else if message.number <= filter.stopsAfter ?? 0 {
-                host.queues.remove(message.number)
+                host.queues.remove(message)
                 host.addToCommit([.deleteMessage(message.number)])
             } else {
                 return message

@@ -79,7 +79,7 @@ struct RunMessages {
         guard let message = selector.select(at: time, run.host), run.isOpen(node),
             message.enqueuedAt <= horizon?.rawValue ?? .max
         else { return [] }
-        queues.remove(message.number)
+        queues.remove(message)
         return [TakenMessage(message)]
     }
 

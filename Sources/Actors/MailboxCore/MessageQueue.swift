@@ -1,0 +1,105 @@
+import DequeModule
+
+/// The ready and the delayed messages of one queue.
+struct MessageQueue: Sendable {
+    /// In the order in which they are taken: by priority, then by number.
+    private(set) var ready: Deque<QueuedMessage> = []
+    /// Delayed messages, in the order in which they become ready.
+    private(set) var hidden: Deque<QueuedMessage> = []
+    /// No message arrived before this time.
+    private var earliestArrival = UInt64.max
+    /// Whether `ready` is also in the order of arrival, so that its expired messages are a prefix.
+    private var isChronological = true
+    /// The messages that searches have examined. Tests use it to check that operations do not scan the queue.
+    private(set) var examinedCount = 0
+
+    var count: Int { ready.count + hidden.count }
+
+    mutating func insert(_ message: QueuedMessage) {
+        earliestArrival = min(earliestArrival, message.enqueuedAt)
+        guard message.visibleAt == 0 else {
+            let index = Self.firstIndex(in: hidden, &examinedCount) { message.visibleAt < $0.visibleAt }
+            return hidden.insert(message, at: index)
+        }
+        let index = Self.firstIndex(in: ready, &examinedCount, where: message.isBefore)
+        isChronological =
+            ready.isEmpty
+            || isChronological && (index == 0 || ready[index - 1].enqueuedAt <= message.enqueuedAt)
+                && (index == ready.count || message.enqueuedAt <= ready[index].enqueuedAt)
+        ready.insert(message, at: index)
+    }
+
+    /// Makes the delayed messages ready that are due at this time.
+    mutating func show(at time: UInt64) {
+        while let first = hidden.first, first.visibleAt <= time {
+            var message = hidden.removeFirst()
+            message.visibleAt = 0
+            insert(message)
+        }
+    }
+
+    mutating func popFirst() -> QueuedMessage? { ready.popFirst() }
+
+    mutating func remove(_ message: QueuedMessage) {
+        let index = Self.firstIndex(in: ready, &examinedCount) { !$0.isBefore(message) }
+        if index < ready.count, ready[index].number == message.number {
+            ready.remove(at: index)
+        } else {
+            _ = removeAll { $0.number == message.number }
+        }
+    }
+
+    /// Examines every message.
+    mutating func removeAll(where matches: (QueuedMessage) -> Bool) -> [QueuedMessage] {
+        examinedCount += count
+        var removed: [QueuedMessage] = []
+        func remove(_ message: QueuedMessage) -> Bool {
+            guard matches(message) else { return false }
+            removed.append(message)
+            return true
+        }
+        ready.removeAll(where: remove)
+        hidden.removeAll(where: remove)
+        return removed
+    }
+
+    /// Removes the messages that arrived before this time.
+    mutating func expire(before time: UInt64) -> [QueuedMessage] {
+        guard earliestArrival < time else { return [] }
+        var expired: [QueuedMessage] = []
+        if isChronological, hidden.isEmpty {
+            while let first = ready.first, first.enqueuedAt < time { expired.append(ready.removeFirst()) }
+            examinedCount += expired.count + 1
+            earliestArrival = ready.first?.enqueuedAt ?? .max
+        } else {
+            expired = removeAll { $0.enqueuedAt < time }
+            earliestArrival = [ready, hidden].joined().lazy.map(\.enqueuedAt).min() ?? .max
+            isChronological = zip(ready, ready.dropFirst()).allSatisfy { $0.enqueuedAt <= $1.enqueuedAt }
+        }
+        return expired
+    }
+
+    /// - Returns: the changed message; nil if it is not in this queue.
+    mutating func setRequester(_ requester: [UInt8], of number: UInt64) -> QueuedMessage? {
+        if let index = ready.firstIndex(where: { $0.number == number }) {
+            ready[index].requester = requester
+            return ready[index]
+        }
+        guard let index = hidden.firstIndex(where: { $0.number == number }) else { return nil }
+        hidden[index].requester = requester
+        return hidden[index]
+    }
+
+    /// Binary search for the first message of the suffix that matches. Most searches end at the last message.
+    private static func firstIndex(
+        in messages: Deque<QueuedMessage>, _ examinedCount: inout Int, where matches: (QueuedMessage) -> Bool
+    ) -> Int {
+        var (low, high, probe) = (0, messages.count, messages.count - 1)
+        while low < high {
+            examinedCount += 1
+            if matches(messages[probe]) { high = probe } else { low = probe + 1 }
+            probe = (low + high) / 2
+        }
+        return low
+    }
+}
