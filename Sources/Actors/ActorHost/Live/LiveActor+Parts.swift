@@ -80,7 +80,7 @@ extension LiveActor: StreamHost {
 extension LiveActor: QueueHost {
     var hasRunEnded: Bool { run.record.status.hasEnded }
     var isQuarantined: Bool { run.record.parking?.cause == .quarantined }
-    var waiterCount: Int { slot.queue.senders.count }
+    var waiterCount: Int { slot.queue.senderCount }
 
     func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
     func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.handOver(message, then) }
@@ -101,14 +101,12 @@ extension LiveActor: QueueHost {
     }
 
     func tellWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>) {
-        for sender in slot.queue.takeSenders(where: { $0.message == message }) {
-            sender.request.reply(result)
-        }
+        for sender in slot.queue.takeSenders(of: message) { sender.request.reply(result) }
         touch()
     }
 
     func expireWaiters(_ time: UInt64) {
-        let expired = slot.queue.takeSenders { ($0.timeout ?? .max) <= time }
+        let expired = slot.queue.takeSenders(timedOutAt: time)
         if !expired.isEmpty {
             whenCommitted { for sender in expired { sender.request.reply(.success(.timedOut)) } }
         }

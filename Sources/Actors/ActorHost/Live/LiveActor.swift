@@ -125,7 +125,7 @@ final class LiveActor: @unchecked Sendable {
 
     /// Whether the actor only waits, and so can hibernate.
     var isQuiet: Bool {
-        lifecycle.isActive && turn == nil && slot.queue.senders.isEmpty && (run.isStopped || run.isWaiting)
+        lifecycle.isActive && turn == nil && slot.queue.senderCount == 0 && (run.isStopped || run.isWaiting)
             && log.isCommitted && !parts.isBusy(at: now)
     }
 

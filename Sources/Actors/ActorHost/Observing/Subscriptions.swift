@@ -35,7 +35,8 @@ struct Subscriber {
 final class Subscriptions {
     private unowned let log: OwnedPartition
     private let shard: Shard
-    private var subscribers: [ActorAddress: [Subscriber]] = [:]
+    /// By actor and event. No table is empty.
+    private var subscribers: [ActorAddress: [String: OrderedTable<SubscriptionID, Subscriber>]] = [:]
     /// Subscriptions that wait for a commit or a read confirmation before they start.
     private var starting: Set<SubscriptionID> = []
 
@@ -84,44 +85,52 @@ final class Subscriptions {
         }
     }
 
-    func add(_ subscriber: Subscriber) { subscribers[subscriber.address, default: []].append(subscriber) }
+    func add(_ subscriber: Subscriber) {
+        subscribers[subscriber.address, default: [:]][subscriber.event, default: OrderedTable()]
+            .append(subscriber, forKey: subscriber.id)
+    }
 
     func unsubscribe(_ id: SubscriptionID, from address: ActorAddress) {
         starting.remove(id)
         log.actors.slot(at: address)?.queue.cancel(id)
-        remove(from: address) { $0.id == id }
+        for event in subscribers[address]?.map(\.key) ?? [] {
+            subscribers[address]?[event]?.removeValue(forKey: id)
+            if subscribers[address]?[event]?.isEmpty == true { removeAll(of: event, from: address) }
+        }
     }
 
     func observers(of address: ActorAddress) -> [Subscriber] {
-        (subscribers[address] ?? []).filter(\.isObserver)
+        subscribers[address]?[ClientWire.changes]?.values ?? []
     }
 
     func takeObservers(of address: ActorAddress) -> [Subscriber] {
-        defer { remove(from: address, where: \.isObserver) }
+        defer { removeAll(of: ClientWire.changes, from: address) }
         return observers(of: address)
     }
 
-    private func remove(from address: ActorAddress, where matches: (Subscriber) -> Bool) {
-        subscribers[address]?.removeAll(where: matches)
-        if subscribers[address]?.isEmpty ?? false { subscribers[address] = nil }
-        if subscribers[address]?.contains(where: \.isObserver) != true { log.observers.forget(address) }
+    private func removeAll(of event: String, from address: ActorAddress) {
+        subscribers[address]?[event] = nil
+        if subscribers[address]?.isEmpty == true { subscribers[address] = nil }
+        if event == ClientWire.changes { log.observers.forget(address) }
     }
 
     func endAll(_ error: ActorError) {
-        for subscriber in subscribers.sorted(by: { $0.key < $1.key }).flatMap(\.value) {
-            subscriber.end(error)
+        for (_, events) in subscribers.sorted(by: { $0.key < $1.key }) {
+            for subscriber in events.sorted(by: { $0.key < $1.key }).flatMap(\.value.values) {
+                subscriber.end(error)
+            }
         }
     }
 
     func publish(_ events: [(event: String, payload: [UInt8])], of address: ActorAddress) {
-        guard var list = subscribers[address] else { return }
+        guard subscribers[address] != nil else { return }
         let life = log.actors[address]?.id.rawValue
         for (event, payload) in events {
-            for index in list.indices where list[index].event == event {
-                list[index].send(payload, life: life)
-            }
+            // The table is taken out, so that it is changed without a copy.
+            guard var table = subscribers[address]?.removeValue(forKey: event) else { continue }
+            table.updateEach { $0.send(payload, life: life) }
+            subscribers[address]?[event] = table
         }
-        subscribers[address] = list
     }
 
     private func retained(

@@ -66,7 +66,7 @@ struct Deactivation: ActorProcedure {
     func leaveForHandover() {
         guard actor.lifecycle.isActive, actor.turn == nil else { return }
         parts.stop(with: .moved, actor)
-        if !actor.slot.queue.senders.isEmpty { moveSenders() }
+        if actor.slot.queue.senderCount > 0 { moveSenders() }
         hibernate()
     }
 

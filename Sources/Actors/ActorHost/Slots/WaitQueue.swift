@@ -32,30 +32,39 @@ final class WaitQueue {
     private var ready = Deque<Entry>()
     /// Whether the dispatcher is taking entries. New requests must then queue behind them.
     private(set) var isDraining = false
-    private(set) var senders: [Sender] = []
+    /// Nil until the first sender waits.
+    private var senders: WaitingSenders?
     private(set) var runWaiters: [ShardRequest] = []
+    /// No request that `expire` can fail has an earlier deadline.
+    private var earliestDeadline = UInt64.max
     /// Work of this activation that continues after the current turn, ahead of all requests.
     var afterTurn = Deque<() -> Void>()
     /// Work that continues when this activation has ended.
     var afterUnload: [() -> Void] = []
 
     var hasBlocked: Bool { !blocked.isEmpty }
+    var senderCount: Int { senders?.count ?? 0 }
     var readyCount: Int { ready.count }
     /// Whether the address needs a slot even without an actor.
-    var isInUse: Bool { isDraining || hasBlocked || !senders.isEmpty || !runWaiters.isEmpty }
+    var isInUse: Bool { isDraining || hasBlocked || senderCount > 0 || !runWaiters.isEmpty }
 
     // MARK: Requests that have not started
 
-    func block(_ request: ShardRequest) { blocked.append(request) }
+    func block(_ request: ShardRequest) {
+        noteDeadline(of: request)
+        blocked.append(request)
+    }
 
     /// - Returns: whether the caller must start to drain the queue.
     func append(_ entry: Entry) -> Bool {
+        if case .request(let request) = entry { noteDeadline(of: request) }
         ready.append(entry)
         return !exchange(&isDraining, with: true)
     }
 
     /// - Returns: whether the caller must start to drain the queue.
     func prepend(_ request: ShardRequest) -> Bool {
+        noteDeadline(of: request)
         ready.prepend(.request(request))
         return !exchange(&isDraining, with: true)
     }
@@ -81,22 +90,26 @@ final class WaitQueue {
 
     // MARK: Requests that wait for an outcome
 
-    func add(_ sender: Sender) { senders.append(sender) }
-
-    func takeSenders(where matches: (Sender) -> Bool = { _ in true }) -> [Sender] {
-        let taken = senders.filter(matches)
-        if !taken.isEmpty { senders.removeAll(where: matches) }
-        return taken
+    func add(_ sender: Sender) {
+        if senders == nil { senders = WaitingSenders() }
+        senders?.add(sender)
     }
+
+    func takeSenders() -> [Sender] { senders?.takeAll() ?? [] }
+    func takeSenders(of message: UInt64) -> [Sender] { senders?.take(of: message) ?? [] }
+    func takeSenders(timedOutAt time: UInt64) -> [Sender] { senders?.take(timedOutAt: time) ?? [] }
 
     func failSenders(_ error: ActorError) {
         for sender in takeSenders() { sender.request.reply(.failure(error)) }
     }
 
     /// The earliest timeout of a sender, or `.max`.
-    var nextTimeout: UInt64 { senders.isEmpty ? .max : senders.reduce(.max) { min($0, $1.timeout ?? .max) } }
+    var nextTimeout: UInt64 { senders?.nextTimeout ?? .max }
 
-    func awaitRun(_ request: ShardRequest) { runWaiters.append(request) }
+    func awaitRun(_ request: ShardRequest) {
+        noteDeadline(of: request)
+        runWaiters.append(request)
+    }
 
     func endRun(_ result: Result<ActorReply, ActorError>) {
         for request in exchange(&runWaiters, with: []) { request.reply(result) }
@@ -107,14 +120,23 @@ final class WaitQueue {
     /// Fails the requests whose deadline has passed, except senders, whose messages are already stored.
     /// - Parameter now: microseconds of the monotonic clock.
     func expire(at now: UInt64) {
-        for request in take(where: { $0.deadline ?? .max <= now }) {
-            request.reply(.failure(.deadlineExceeded))
+        guard earliestDeadline <= now else { return }
+        earliestDeadline = .max
+        let expired = take { request in
+            if request.deadline ?? .max <= now { return true }
+            noteDeadline(of: request)
+            return false
         }
+        for request in expired { request.reply(.failure(.deadlineExceeded)) }
+    }
+
+    private func noteDeadline(of request: ShardRequest) {
+        earliestDeadline = min(earliestDeadline, request.deadline ?? .max)
     }
 
     /// Drops a request whose caller is gone. A request that is running is not in the queue, and continues.
     func cancel(_ request: ShardRequest) {
-        let isSender = !takeSenders { $0.request === request }.isEmpty
+        let isSender = senders?.take(request) != nil
         if isSender || !take(where: { $0 === request }).isEmpty { request.abandon() }
     }
 
@@ -127,6 +149,7 @@ final class WaitQueue {
         swap(&blocked, &old.blocked)
         swap(&ready, &old.ready)
         swap(&isDraining, &old.isDraining)
+        swap(&earliestDeadline, &old.earliestDeadline)
         swap(&senders, &old.senders)
         swap(&runWaiters, &old.runWaiters)
     }

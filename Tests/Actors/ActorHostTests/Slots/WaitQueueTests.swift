@@ -110,7 +110,39 @@ final class WaitQueueTests: @unchecked Sendable {
             queue.add(WaitQueue.Sender(request: try request(number), message: number, timeout: timeout))
         }
         #expect(queue.nextTimeout == 10)
-        _ = queue.takeSenders { $0.message == 2 }
+        _ = queue.takeSenders(of: 2)
         #expect(queue.nextTimeout == 30)
+    }
+
+    @Test("A sender leaves once, by its reply, its timeout or its cancellation")
+    func senders() throws {
+        let requests = try (0..<5).map { try request($0) }
+        for (request, (message, timeout)) in zip(
+            requests, [(7, 30), (7, nil), (8, 10), (9, 20), (9, 40)] as [(UInt64, UInt64?)])
+        {
+            queue.add(WaitQueue.Sender(request: request, message: message, timeout: timeout))
+        }
+        queue.cancel(requests[2])
+        #expect(queue.takeSenders(of: 8).isEmpty)
+        #expect(queue.takeSenders(of: 7).map(\.request.token.rawValue) == [0, 1])
+        #expect(queue.takeSenders(timedOutAt: 39).map(\.request.token.rawValue) == [3])
+        #expect(queue.takeSenders(of: 9).map(\.request.token.rawValue) == [4])
+        #expect(queue.nextTimeout == .max)
+        #expect(!queue.isInUse)
+    }
+
+    @Test(
+        "A later deadline still applies after an expiry and in the next activation",
+        arguments: [Reason.busyActor, .partition, .runEnd])
+    func laterDeadline(reason: Reason) throws {
+        add(try request(1, deadline: 100), for: reason)
+        add(try request(2, deadline: 200), for: reason)
+        queue.expire(at: 150)
+        let next = WaitQueue()
+        next.takeRequests(from: queue)
+        next.expire(at: 199)
+        #expect(responses.count == 1)
+        next.expire(at: 200)
+        #expect(responses == [1, 2].map { "\($0) \(ActorError.deadlineExceeded.code)" })
     }
 }

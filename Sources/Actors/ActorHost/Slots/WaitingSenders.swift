@@ -1,0 +1,48 @@
+/// The senders that wait for replies from one actor, indexed by request, message and timeout.
+///
+/// An actor can have 10,000 of them, so no operation on one sender visits the others.
+final class WaitingSenders {
+    typealias Sender = WaitQueue.Sender
+
+    private var senders = OrderedTable<ObjectIdentifier, Sender>()
+    /// A message has several senders if its request was repeated.
+    private var byMessage: [UInt64: [ObjectIdentifier]] = [:]
+    private var timeouts = TimerCore<ObjectIdentifier>()
+
+    var count: Int { senders.count }
+    var nextTimeout: UInt64? { timeouts.next() }
+
+    func add(_ sender: Sender) {
+        let id = ObjectIdentifier(sender.request)
+        senders.append(sender, forKey: id)
+        byMessage[sender.message, default: []].append(id)
+        if let timeout = sender.timeout { timeouts.schedule(id, at: timeout) }
+    }
+
+    func take(_ request: ShardRequest) -> Sender? { take(ObjectIdentifier(request)) }
+
+    func take(of message: UInt64) -> [Sender] {
+        byMessage.removeValue(forKey: message)?.compactMap(take) ?? []
+    }
+
+    /// Removes the senders whose timeout has passed, the earliest timeout first.
+    func take(timedOutAt time: UInt64) -> [Sender] {
+        var taken: [Sender] = []
+        while let id = timeouts.popDue(time) { if let sender = take(id) { taken.append(sender) } }
+        return taken
+    }
+
+    /// Removes all senders, and returns them in the order of their arrival.
+    func takeAll() -> [Sender] {
+        defer { (senders, byMessage, timeouts) = (OrderedTable(), [:], TimerCore()) }
+        return senders.values
+    }
+
+    private func take(_ id: ObjectIdentifier) -> Sender? {
+        guard let sender = senders.removeValue(forKey: id) else { return nil }
+        byMessage[sender.message]?.removeAll { $0 == id }
+        if byMessage[sender.message]?.isEmpty == true { byMessage[sender.message] = nil }
+        if sender.timeout != nil { timeouts.cancel(id) }
+        return sender
+    }
+}
