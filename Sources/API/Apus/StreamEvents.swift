@@ -18,13 +18,19 @@ public struct StreamEvents<Value: Codable & Sendable>: AsyncSequence, Sendable {
 
     package init(_ open: @escaping @Sendable () -> Next) { self.open = open }
 
+    /// Swift wraps a closure in another thunk each time it passes through generic code such as `take`. Storing
+    /// the closure in a struct keeps the cost of an event independent of the events before it.
+    fileprivate struct Source {
+        let next: Next
+    }
+
     public struct AsyncIterator: AsyncIteratorProtocol {
-        fileprivate var source: Next?
+        fileprivate var source: Source?
 
         public mutating func next() async throws -> StreamEvent<Value>? {
             // The final event or an error drops the source, which ends its request.
             guard let current = source.take() else { return nil }
-            while let json = try await current() {
+            while let json = try await current.next() {
                 guard let entry = try StreamEntry.parse(json.bytes) else { continue }
                 let event = try entry.map { try PayloadCoding.decode(Value.self, from: $0) }
                 if !event.isEnd { source = current }
@@ -34,7 +40,7 @@ public struct StreamEvents<Value: Codable & Sendable>: AsyncSequence, Sendable {
         }
     }
 
-    public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(source: open()) }
+    public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(source: Source(next: open())) }
 
     /// Waits for the end of the stream and returns all events.
     public func contents() async throws -> StreamContents<Value> {

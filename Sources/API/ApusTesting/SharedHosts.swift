@@ -67,7 +67,7 @@ final class SharedHosts: ActorService {
         var random = SplitMix64(seed: seed)
         let owners = (0..<partitions).map { $0 % count }.shuffled(using: &random)
         state = Mutex(State(nodes: Array(repeating: nil, count: count), owners: owners, random: random))
-        carrier.find.withLock { $0 = { [weak self] partition in self?.host(of: partition) } }
+        carrier.owners.withLock { $0.find = { [weak self] partition in self?.host(of: partition) } }
         for node in 0..<count { run(node, owners.indices.filter { owners[$0] == node }, Epoch(rawValue: 1)) }
         clock.onAdvance { [weak self] in
             for host in self?.hosts ?? [] { host.clockMoved() }
@@ -294,10 +294,15 @@ extension SharedHosts: ActorSearching {
 
 /// Hands messages between actors to the owner of their destination.
 private final class DirectCarrier: PartitionCarrier {
-    let find = Mutex<@Sendable (PartitionID) -> ActorHost?>({ _ in nil })
+    /// A closure that is stored directly in a `Mutex` gains another thunk with each access.
+    struct Owners {
+        var find: @Sendable (PartitionID) -> ActorHost? = { _ in nil }
+    }
+
+    let owners = Mutex(Owners())
 
     func carry(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
-        guard let host = find.withLock({ $0 })(batch.destination) else { return done(.unavailable) }
+        guard let host = owners.withLock({ $0 }).find(batch.destination) else { return done(.unavailable) }
         host.deliver(batch, done)
     }
 }
