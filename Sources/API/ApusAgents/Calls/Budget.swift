@@ -53,6 +53,7 @@ public struct BudgetExceeded: Error, Hashable, Sendable, Codable, CustomStringCo
         if let tokens = budget.tokens, usage.totalTokens >= tokens {
             return "the budget of \(tokens) tokens is exhausted (\(usage.totalTokens) used)"
         }
-        return "the budget of \(budget.steps ?? 0) model calls is exhausted"
+        let calls = budget.steps ?? 0
+        return "the budget of \(calls) model \(calls == 1 ? "call" : "calls") is exhausted"
     }
 }

@@ -43,11 +43,11 @@ package struct MCPTool: Sendable {
                             ? " The status `timedOut` means that it is stored but has no reply yet." : "")
                 )
             case .startRun:
-                ("start_run", "Creates a `\(kind)` actor and starts its run, unless the key exists.")
+                ("start_run", "Creates one `\(kind)` actor and starts its run, unless the key exists.")
             case .awaitRun:
                 (
                     "await_run",
-                    "Waits for the output of a `\(kind)` actor's run. Call again if the status is `timedOut`."
+                    "Waits for the output of one `\(kind)` run. Call again if the status is `timedOut`."
                 )
             }
         name = "\(kind)_\(suffix)"
