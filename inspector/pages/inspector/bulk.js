@@ -1,5 +1,5 @@
 import { commands, statusesFor } from "./commands.js"
-import { openDialog, person } from "./dialog.js"
+import { announce, openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
 import { ask } from "./node.js"
 import { check } from "./parts.js"
@@ -43,6 +43,9 @@ export function openBulk(name, selected) {
       }
     } catch (error) { match.error = `The command stopped early: ${error.message}` }
     phase = "over"
+    // The dialog stays open only to show failures.
+    if (progress.failed.length === 0 && !match.error) dialog.close()
+    if (!dialog.isOpen()) announce(`${verb} ${summary(progress, match.total)} ${match.error ?? ""}`.trim())
     dialog.draw()
     dispatchEvent(new Event("command-finished"))
   }
@@ -105,15 +108,23 @@ function question(name, { total, sample }, typed) {
 /**
  * @param {{ changed: number, same: number, failed: any[] }} progress
  * @param {number} total
+ */
+function summary({ changed, same, failed }, total) {
+  const done = changed + same + failed.length
+  return `${count(done)} of ${count(Math.max(done, total))}: ${count(changed)} changed, `
+    + `${count(same)} unchanged, ${count(failed.length)} failed.`
+}
+
+/**
+ * @param {{ changed: number, same: number, failed: any[] }} progress
+ * @param {number} total
  * @param {() => void} close
  */
 function report({ changed, same, failed }, total, close) {
   const done = changed + same + failed.length
   return [
     h("progress", { value: done, max: Math.max(done, total), "aria-label": "Progress" }),
-    h("p", { role: "status" },
-      `${count(done)} of ${count(Math.max(done, total))}: ${count(changed)} changed, `,
-      `${count(same)} unchanged, ${count(failed.length)} failed.`),
+    h("p", { role: "status" }, summary({ changed, same, failed }, total)),
     h("ul.failures", failed.slice(0, 200).map(actor => h("li",
       h("a", { href: toActor(actor), onclick: close }, addressOf(actor)), `: ${actor.error.message}`))),
   ]

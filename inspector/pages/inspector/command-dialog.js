@@ -1,14 +1,11 @@
 import { fieldsOf } from "./command-fields.js"
 import { commands } from "./commands.js"
-import { openDialog, person } from "./dialog.js"
+import { announce, openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
 import { json } from "./json-view.js"
 import { askTypes } from "./node.js"
 import { approvalField, begin, typesOf, valueOf } from "./schema-form.js"
 import { userName } from "./session.js"
-
-/** Commands that are given again and again, with other values. */
-const repeated = ["send", "call"]
 
 /**
  * Opens a dialog that says what a command will do, asks for what it needs, and does it.
@@ -21,9 +18,10 @@ const repeated = ["send", "call"]
 export async function openCommand(actor, name, values, known) {
   const command = commands[name]
   const part = ["body", "input"].find(field => command.fields.includes(field))
+  const hash = location.hash
   const types = part ? typesOf(await askTypes(), actor.kind) : undefined
-  // Somebody has clicked twice meanwhile.
-  if (document.querySelector("dialog")) return
+  // The user has clicked twice or left the page meanwhile.
+  if (document.querySelector("dialog[open]") || location.hash !== hash) return
   /** What was typed. */
   const typed = /** @type {Record<string, any>} */ ({ by: userName() ?? person.name, ...values })
   /** @type {{ answer?: { value: any }, error?: string, preview?: string, isBusy?: boolean }} */
@@ -38,21 +36,20 @@ export async function openCommand(actor, name, values, known) {
   }
   const edit = next => {
     [draft, isEdited] = [next, true]
+    outcome.answer = undefined
     dialog.draw()
   }
   const given = () => part && { [part]: draft && valueOf(draft) }
   const set = (field, value) => {
     typed[field] = value
-    outcome.preview = undefined
+    outcome.preview = outcome.answer = undefined
     if (field === "queue" || field === "action") propose()
     dialog.draw()
   }
   const needsPreview = () => name === "rewind" && outcome.preview === undefined
   const decisionField = () => name === "send" && draft ? approvalField(draft, typed.queue) : undefined
-  const isOver = () => outcome.answer !== undefined && !repeated.includes(name)
 
   const perform = async () => {
-    if (isOver()) return dialog.close()
     if (outcome.isBusy) return
     const preview = needsPreview() || undefined
     outcome = { isBusy: true }
@@ -60,8 +57,17 @@ export async function openCommand(actor, name, values, known) {
     if (!userName()) person.name = typed.by
     try {
       const value = await command.perform(actor, { ...typed, ...given(), preview })
-      outcome = preview ? { preview: value.detail } : { answer: { value } }
-    } catch (error) { outcome = { error: complaint(name, error) } }
+      // The dialog stays open only to show a preview or an action's result.
+      if (preview) outcome = { preview: value.detail }
+      else if (name === "call") outcome = { answer: { value } }
+      else {
+        dialog.close()
+        announce(summary(name, value))
+      }
+    } catch (error) {
+      outcome = { error: complaint(name, error) }
+      if (!dialog.isOpen()) announce(`${command.title} failed: ${outcome.error}`)
+    }
     dialog.draw()
     dispatchEvent(new Event("command-finished"))
   }
@@ -95,12 +101,12 @@ export async function openCommand(actor, name, values, known) {
       fieldsOf(command, typed, set, names, draft && { ...draft, hidden: decision }, edit),
       preview && h("p.preview", `Preview: ${preview}.`),
       error && h("p.error", { role: "alert" }, error),
-      answer && told(name, answer.value),
+      answer && [h("h3", "Result"), json(answer.value ?? null)],
       h("p.buttons",
         h("button", { type: "button", onclick: close }, "Close"),
         decision !== undefined && [["Approve", true], ["Reject", false]].map(([label, approved]) =>
           h("button", { type: "button", disabled: isBusy, onclick: decide(approved) }, label)),
-        !isOver() && decision === undefined && h("button", {
+        decision === undefined && h("button", {
           class: command.isGrave && !needsPreview() ? "grave" : "main", disabled: isBusy || isUnconfirmed,
         }, isBusy ? "…" : needsPreview() ? "Preview" : command.title)),
     ]
@@ -132,15 +138,14 @@ function complaint(name, error) {
   return isUnknown ? "This node does not support the command. Upgrade the node." : error.message
 }
 
-/** What has come of a command. */
-function told(name, answer) {
-  if (name === "call") return [h("h3", "Result"), json(answer ?? null)]
+/** Describes the outcome of a command in one sentence. */
+function summary(name, answer) {
   const say = {
     send: () => `Message ${answer} was added to the queue.`,
     destroy: () => "The actor was destroyed.",
     create: () => answer ? "The actor was created." : "The actor already exists.",
   }[name] ?? (() => `${answer.changed ? "Done" : "No change"}: ${answer.detail}.`)
-  return h("p.outcome", { role: "status" }, say())
+  return say()
 }
 
 /**

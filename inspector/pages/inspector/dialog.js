@@ -1,12 +1,12 @@
 import { h, show } from "./dom.js"
 
 /**
- * Opens a dialog with a form.
+ * Opens a dialog with a form. Navigation closes it, unless it `isGlobal` and so belongs to no page.
  * @param {(close: () => void) => any} describe its content, anew for each `draw`
- * @param {{ submit: () => void, closed?: () => void }} options
- * @returns {{ draw: () => void, close: () => void }}
+ * @param {{ submit: () => void, closed?: () => void, isGlobal?: boolean }} options
+ * @returns {{ draw: () => void, close: () => void, isOpen: () => boolean }}
  */
-export function openDialog(describe, { submit, closed = () => {} }) {
+export function openDialog(describe, { submit, closed = () => {}, isGlobal = false }) {
   const dialog = document.createElement("dialog")
   const close = () => dialog.close()
   const onsubmit = event => {
@@ -14,15 +14,39 @@ export function openDialog(describe, { submit, closed = () => {} }) {
     submit()
   }
   const draw = () => show(dialog, h("form", { onsubmit }, describe(close)))
+  // The event of a navigation can arrive after a dialog was opened on the new page.
+  const hash = location.hash
+  const navigated = () => { if (location.hash !== hash) close() }
+  if (!isGlobal) addEventListener("hashchange", navigated)
   dialog.onclose = () => {
+    removeEventListener("hashchange", navigated)
     dialog.remove()
     closed()
   }
+  announce("")
   document.body.append(dialog)
   draw()
   dialog.setAttribute("aria-label", dialog.querySelector("h2")?.textContent ?? "")
   dialog.showModal()
-  return { draw, close }
+  return { draw, close, isOpen: () => dialog.open }
+}
+
+const noticeMillis = 10_000
+const notice = document.createElement("div")
+notice.className = "toast"
+notice.setAttribute("role", "status")
+document.body.append(notice)
+let noticeTimer = 0
+addEventListener("hashchange", () => announce(""))
+
+/**
+ * Shows the outcome of a command whose dialog has closed, until a timeout or the next navigation.
+ * @param {string} text
+ */
+export function announce(text) {
+  show(notice, text && h("p", text))
+  clearTimeout(noticeTimer)
+  if (text) noticeTimer = window.setTimeout(() => announce(""), noticeMillis)
 }
 
 const store = "apus inspector name"

@@ -31,6 +31,7 @@ function askForToken() {
       location.reload()
     },
     closed: () => { isAskingForToken = false },
+    isGlobal: true,
   })
 }
 

@@ -82,6 +82,8 @@ export class RunTimeline extends View {
         ".prepare": seen => this.#measure(seen), ".draw": row => drawRow(row, this.#scale, now),
         ".choose": (row, how) => this.#choose(row, how),
       }),
+      // Always present, so that a fold does not change the number of visible rows, and thereby the folds.
+      h("p.fold-legend", folds.length > 0 && [h("span.hatch"), "Idle time, not to scale"]),
     ]
   }
 

@@ -38,6 +38,9 @@ const click = (page, selector) => until(`the page has ${selector}`, () => page.e
   Boolean(element)
 }`), () => page.text)
 
+const hasNoDialog = page =>
+  until("the dialog is closed", () => page.evaluate("!document.querySelector('dialog')"), () => page.text)
+
 /** Types into the search field, and presses Enter. */
 async function search(page, text) {
   await page.shows("Actors")
@@ -93,14 +96,33 @@ test("a failed order is found by its customer ID and recovered", () => onPage("/
 test("a problem's bulk action changes only the runs of that problem", () => onPage("/", async page => {
   await page.press("Recover (2)…")
   await page.press("Recover 2", "dialog")
+  await hasNoDialog(page)
   await page.shows("2 of 2: 2 changed")
   for (const key of ["o-1023", "o-1031"]) await reaches(`order/${key}`, "completed")
   assert.equal((await describe("order/o-1008")).run.status, "retrying")
 }))
 
+test("navigation closes a dialog without performing its command", () =>
+  onPage("/actors/order/o-1036", async page => {
+  await page.press("Retry now…")
+  await until("the dialog is open", () => page.evaluate("Boolean(document.querySelector('dialog'))"))
+  await page.evaluate("location.hash = '#/cluster'")
+  await hasNoDialog(page)
+  assert.equal((await describe("order/o-1036")).run.status, "retrying")
+}))
+
+test("the timeline explains its hatched periods", () => onPage("/actors/order/o-1036", async page => {
+  await page.shows("reserve-stock")
+  await page.evaluate("{ const now = Date.now; Date.now = () => now() + 300_000 }")
+  await page.shows("Idle time, not to scale")
+  assert.ok(await page.evaluate("Boolean(document.querySelector('.line .folded'))"))
+}))
+
 test("Retry now skips a delay of ten minutes", () => onPage("/actors/order/o-1008", async page => {
   await page.press("Retry now…")
   await page.press("Retry now", "dialog")
+  await hasNoDialog(page)
+  await page.shows("Done: ")
   await reaches("order/o-1008", "completed")
   assert.equal((await describe("order/o-1036")).run.status, "retrying")
 }))
@@ -111,7 +133,7 @@ test("dead letters are cancelled and redelivered", () =>
   await click(page, `[aria-label="Cancel message ${messages[0].id}"]`)
   await page.press("Cancel message", "dialog")
   await page.shows("was cancelled")
-  await page.press("Close", "dialog")
+  await hasNoDialog(page)
   await page.press("Redeliver all…")
   await page.press("Redeliver", "dialog")
   await page.shows("2 messages were moved")

@@ -80,7 +80,6 @@ test("by keyboard alone a run is found, gets its message, and is followed to its
     .find(button => button.textContent === "Approve").focus()`)
   await type(page, "Enter")
   await page.shows("was added to the queue")
-  await type(page, "Escape")
   await page.shows(/Completed .* ago/)
   await page.shows("fulfill-order")
   // Back to the list as it was filtered.
@@ -135,7 +134,6 @@ test("messages and inputs are typed into fields of their types, or as JSON", asy
   await page.evaluate("document.querySelector('dialog button.main').click()")
   await page.shows("was added to the queue")
   await until("the message has counted", async () => await count() === 40)
-  await type(page, "Escape")
 
   await begin("Call an action")
   await page.shows("getState")
