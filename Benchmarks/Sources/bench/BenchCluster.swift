@@ -147,6 +147,10 @@ final class BenchCluster {
         }
     }
 
+    func waitUntilApplied() throws {
+        try Self.wait("the state stores", seconds: 60, interval: 0.25) { try usage().backlogBytes == 0 }
+    }
+
     static func wait(
         _ what: String, seconds: Double = 120, interval: Double = 0.02, until isDone: () throws -> Bool
     ) throws {

@@ -29,7 +29,7 @@ extension Sections {
         let size = 60_000
         _ = try owner.ask(.fill(prefix: "b", count: bytes / size, bytes: size))
         // The tables have it, too, before whole partitions are asked for.
-        Thread.sleep(forTimeInterval: 3)
+        try cluster.waitUntilApplied()
         // For ten seconds (`awaitTicks`) the planner expects a node back and copies nothing to a new one. The
         // rest of that time would count against a node that was filled sooner.
         if losesDisk { Thread.sleep(forTimeInterval: max(0, 10 - (.now - declaredDown).inSeconds)) }

@@ -11,12 +11,14 @@ extension Sections {
     }
 
     private static func parallelRuns(_ cluster: BenchCluster) throws -> [Figure] {
-        let (runs, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 20)
+        let (runs, rounds) = (1_000, Bench.setting("BENCH_ROUNDS") ?? 60)
         for round in 0..<3 { _ = try timedRound(cluster, "w\(round)-", runs) }
+        try cluster.waitUntilApplied()
         let before = try cluster.figures()
         let rates = try (0..<rounds).map {
             Double(runs * 10) / (try timedRound(cluster, "r\($0)-", runs))
         }
+        try cluster.waitUntilApplied()
         let used = try cluster.figures().since(before)
         let steps = Double(runs * 10 * rounds)
         let median = rates.sorted()[rounds / 2]

@@ -245,7 +245,7 @@ extension Growth {
         let micros = try (0...rounds).map { _ in
             let began = try cluster.usage().processorSeconds
             for _ in 0..<repeats { _ = try cluster.members[0].ask(.reach(count: actors)) }
-            try BenchCluster.wait("the state store", seconds: 60) { try cluster.usage().backlogBytes == 0 }
+            try cluster.waitUntilApplied()
             return (try cluster.usage().processorSeconds - began) * 1e6 / Double(actors * repeats)
         }
         return [("action on one of \(actors.grouped) actors", Array(micros.dropFirst()).median)]

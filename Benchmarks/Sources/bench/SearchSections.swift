@@ -88,12 +88,12 @@ extension Sections {
             defer { bench.remove() }
             try await bench.performAll(kind, 0..<actors, .action("touch", input: .null))
             // Each measurement includes the time to apply its records, and no earlier ones.
-            try await Task.sleep(for: .seconds(1.5))
+            try await bench.allApplied()
             let began = ProcessorTime.seconds
             for _ in 0..<rounds {
                 try await bench.performAll(kind, 0..<actors, .action("touch", input: .null))
             }
-            try await Task.sleep(for: .seconds(1.5))
+            try await bench.allApplied()
             micros.append((ProcessorTime.seconds - began) * 1e6 / Double(actors * rounds))
             try await bench.stop()
         }

@@ -41,9 +41,11 @@ enum Sections {
         let bench = try await BenchNode()
         defer { bench.remove() }
         let runs = 1_000
-        let rounds = Bench.setting("BENCH_ROUNDS") ?? 20
+        // Enough rounds to include several passes of the applier.
+        let rounds = Bench.setting("BENCH_ROUNDS") ?? 60
         // The first rounds make the partitions' files, which a node does once in its life.
         for round in 0..<3 { _ = try await timed(bench, "tenSteps", prefix: "w\(round)-", count: runs) }
+        try await bench.allApplied()
         let before = ThreadTimes.now()
         let commitsBefore = bench.node.journalCommits
         var rates: [Double] = []
@@ -51,6 +53,7 @@ enum Sections {
             let seconds = try await timed(bench, "tenSteps", prefix: "r\(round)-", count: runs)
             rates.append(Double(runs * 10) / seconds)
         }
+        try await bench.allApplied()
         let used = ThreadTimes.now().since(before)
         let commits = bench.node.journalCommits - commitsBefore
         try await bench.stop()

@@ -15,12 +15,11 @@ extension PartitionStore {
     }
 
     /// What the apply thread would do next.
-    /// - Parameter isRound: `applyInterval` is over, so everything committed is applied; otherwise what is
-    ///   urgent.
+    /// - Parameter isRound: applies all committed records instead of only the urgent ones.
     /// - Returns: whether there was anything to do.
     package func stepTables(isRound: Bool) -> Bool {
         checkSteps()
-        guard case .worked = applier.step(isRound: isRound) else { return false }
+        guard case .worked = applier.step(isRound ? .all : .none) else { return false }
         return true
     }
 

@@ -17,7 +17,7 @@ public struct StoreConfiguration: Sendable {
     public var batchBytesMax = 1 << 20
     /// A group commit takes at most this many records and control entries.
     public var batchRecordsMax = 16_384
-    /// How long committed records wait before they are applied to the tables.
+    /// The time between two rounds of the applier. Committed records wait for at most four rounds.
     public var applyInterval: Duration = .seconds(1)
     /// A partition with this many bytes waiting is applied at once.
     public var applyBytesMax = 1 << 20

@@ -245,6 +245,39 @@ import Testing
         #expect(!isLocked(scratch.sub("data/parts/0000/state.db")))
     }
 
+    @Test func `A round applies one group of partitions, and the urgent ones`() {
+        var queue = ApplyQueue(applied: Array(repeating: .zero, count: 8), urgentBytes: .max)
+        let records = (0..<8).map { number in
+            var log = LogMaker(number)
+            return log.create("a")
+        }
+        _ = queue.add(records.map { .record($0) }[...], marks: [])
+        _ = queue.commit(records.map(\.mark))
+        #expect(queue.due(.none).apply.isEmpty)
+        _ = queue.request([PartitionID(2)])
+        #expect(queue.due(.group(1)).apply == [1, 2, 5])
+        #expect(queue.due(.group(2)).apply == [6])
+        #expect(queue.due(.all).apply == [0, 3, 4, 7])
+    }
+
+    @Test(.timeLimit(.minutes(10))) func `Every partition is applied without a request`() throws {
+        let scratch = Scratch()
+        var configuration = StoreConfiguration.test(scratch.sub("data"), partitions: 8)
+        configuration.applyInterval = .milliseconds(5)
+        let (store, listener) = (try PartitionStore.open(configuration), Listener())
+        listener.start(store) { store.commit($0) }
+        let records = (0..<8).map { number in
+            var log = LogMaker(number)
+            return log.create("a")
+        }
+        store.append(records)
+        for record in records {
+            listener.waitUntilApplied(record)
+            #expect(try store.actor(at: address("A", "a"), in: record.partition) != nil)
+        }
+        try store.close()
+    }
+
     @Test(arguments: [(busy: 3, closed: 0), (busy: 2, closed: 2), (busy: 0, closed: 4)])
     func `Unused tables stay open while they are the minority`(busy: Int, closed: Int) throws {
         let scratch = Scratch()

@@ -17,6 +17,8 @@ final class Applier: Sendable {
     }
 
     private static let closedPerTrim = 16
+    /// With a larger backlog, a round applies all partitions. This bounds memory and the work of a takeover.
+    private static let deferredBytesMax = 16 << 20
 
     /// On a low disk, a transaction has at most this many records, which bounds the write-ahead log.
     static let lowDiskRecordsMax = 64
@@ -143,15 +145,25 @@ final class Applier: Sendable {
     /// Without a limit, busy processors would starve the tables.
     private var yieldingMax: Duration { interval / 10 }
 
+    /// On a low disk, deletions must free their space soon.
+    private var mayDefer: Bool {
+        backlogBytes <= Self.deferredBytesMax && !disk.isLow(backlogBytes: backlogBytes)
+    }
+
     /// The thread's life; `waitForEnd` returns after it.
     func run() {
         defer { ended.signal() }
         var nextRound = clock() + interval
+        var group = 0
         while true {
             let now = clock()
-            let isRound = now >= nextRound
-            if isRound { nextRound = now + interval }
-            switch step(isRound: isRound, yieldsUntil: isRound ? now + yieldingMax : nil) {
+            var selection = ApplyQueue.Selection.none
+            if now >= nextRound {
+                nextRound = now + interval
+                group = (group + 1) % ApplyQueue.groupCount
+                selection = mayDefer ? .group(group) : .all
+            }
+            switch step(selection, yieldsUntil: selection == .none ? nil : now + yieldingMax) {
             case .worked: continue
             case .idle:
                 let next = min(nextRound, reclaimer.withLock { $0.due } ?? nextRound)
@@ -167,11 +179,12 @@ final class Applier: Sendable {
         case ended
     }
 
-    /// Applies what is urgent, or in a round whatever is committed.
-    func step(isRound: Bool, yieldsUntil: Duration? = nil) -> Step {
+    /// Applies the committed records of the urgent partitions and, in a round, of the selected ones.
+    func step(_ selection: ApplyQueue.Selection, yieldsUntil: Duration? = nil) -> Step {
         guard stopping.error == nil else { return .ended }
+        let isRound = selection != .none
         let (due, isClosing) = queue.withLock { queue in
-            (queue.due(everything: isRound || queue.isClosing), queue.isClosing)
+            (queue.due(queue.isClosing ? .all : selection), queue.isClosing)
         }
         var apply = due.apply
         if isRound { disk.measure() }

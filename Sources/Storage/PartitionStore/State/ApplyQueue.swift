@@ -25,9 +25,20 @@ struct ApplyQueue {
         }
     }
 
+    /// The partitions to apply in addition to the urgent ones.
+    enum Selection: Equatable {
+        case none
+        /// Those whose number modulo `groupCount` is this number.
+        case group(Int)
+        case all
+    }
+
+    /// A transaction costs as much as dozens of records, so each round normally applies only one group.
+    static let groupCount = 4
+
     private let urgentBytes: Int
     private var slots: [Slot]
-    private var ready: [Int] = []
+    private var ready: Set<Int> = []
     private var urgent: [Int] = []
     /// Partitions whose tables must come onto the disk so that the journal can shrink.
     private var wanted: Set<Int> = []
@@ -120,7 +131,7 @@ struct ApplyQueue {
         guard slots[index].canApply else { return false }
         if !slots[index].isReady {
             slots[index].isReady = true
-            ready.append(index)
+            ready.insert(index)
         }
         guard slots[index].bytes >= urgentBytes else { return false }
         return hurry(index)
@@ -145,17 +156,21 @@ struct ApplyQueue {
     }
 
     /// The partitions whose turn it is, and those that must be synced afterwards.
-    mutating func due(everything: Bool) -> (apply: [Int], sync: [Int]) {
+    mutating func due(_ selection: Selection) -> (apply: [Int], sync: [Int]) {
         let sync = wanted.sorted()
         wanted.removeAll()
         var apply = Set(urgent)
         apply.formUnion(sync)
-        if everything { apply.formUnion(ready) }
+        switch selection {
+        case .none: break
+        case .group(let group): apply.formUnion(ready.lazy.filter { $0 % Self.groupCount == group })
+        case .all: apply.formUnion(ready)
+        }
         for index in apply {
             slots[index].isReady = false
             slots[index].isUrgent = false
+            ready.remove(index)
         }
-        ready.removeAll { apply.contains($0) }
         urgent.removeAll()
         return (apply.sorted(), sync)
     }
