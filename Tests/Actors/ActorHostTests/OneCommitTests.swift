@@ -39,6 +39,28 @@ struct OneCommitTests {
         try await node.host.stop()
     }
 
+    @Test(
+        "W4 R17: a run takes the message that creates its actor in the same commit", arguments: [false, true])
+    func theCreatingMessageSharesItsCommit(beginsWithStep: Bool) async throws {
+        let inside = HeldArrivals()
+        let node = try HeldHost { workflow, _ in
+            if beginsWithStep { try await workflow.step("first") { inside.note("effect") } }
+            let message = try await workflow.next("wait", from: \.asks)
+            inside.note("taken")
+            try await message.complete(message.body)
+        }
+        node.store.holdDurable()
+        try node.submit("asked", .request(queue: "asks", body: Payload(#""x""#), timeoutMillis: nil))
+        await node.settle()
+        // The creation, the message, and the operation that takes it.
+        #expect(node.store.waiting == (beginsWithStep ? 2 : 3))
+        #expect(inside.all.isEmpty && node.arrivals.all.isEmpty)
+        node.store.releaseDurable()
+        #expect(await node.arrivals(1).count == 1)
+        #expect(inside.all == (beginsWithStep ? ["effect", "taken"] : ["taken"]))
+        try await node.host.stop()
+    }
+
     @Test("I18: a loop of turns does not run away from the disk")
     func theLeadIsBounded() async throws {
         let inside = HeldArrivals()

@@ -137,8 +137,11 @@ final class ActorDirectory {
         }
         failedCreations[address] = nil
         add(created: actor, replacing: tombstone)
-        // No effect of the run may be visible before the actor is durable (W3).
-        actor.whenCommitted { actor.run.start() }
+        switch operation {
+        // The run's first operation shares the commit of the message. Its effects wait for that commit (W4).
+        case .send, .request: actor.run.start()
+        default: actor.whenCommitted { actor.run.start() }
+        }
         return actor
     }
 
