@@ -31,6 +31,28 @@ import WorkflowTrials
         try await node.host.stop()
     }
 
+    @Test("An idle actor hibernates while another actor of its partition waits for a commit")
+    func aBusyPartitionDoesNotKeepActorsAwake() async throws {
+        let node = try HeldHost(idle: .seconds(10))
+        let ring = node.store.identity.ring
+        let neighbor = try #require(
+            try (0...).lazy.map { "b\($0)" }.first {
+                try ring.partition(of: HeldHost.address($0)) == ring.partition(of: node.address)
+            })
+        try node.submit("idle", .getOrCreate(input: nil))
+        _ = await node.arrivals(1)
+        node.clock.advance(by: .seconds(6))
+        node.store.holdDurable()
+        try node.submit("busy", .getOrCreate(input: nil), key: neighbor)
+        await node.settle()
+        node.clock.advance(by: .seconds(6))
+        await node.settle()
+        node.store.releaseDurable()
+        await node.settle()
+        #expect(try await Self.figure("hibernations", of: node) == 1)
+        try await node.host.stop()
+    }
+
     @Test("Busy actors do not keep eviction from reaching idle actors")
     func busyActorsAreSkipped() async throws {
         let node = try HeldHost(liveActorsMax: 150) { workflow, _ in

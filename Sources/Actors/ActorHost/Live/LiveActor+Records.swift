@@ -20,7 +20,13 @@ extension LiveActor {
         if !commit.isEmpty || !operations.isEmpty || entry != nil || run.isChanged {
             appendOrDiscard(operations, entry, wake: wakeTime())
         }
-        if commit.isDiscarded { release.drop() } else { shard.whenCommitted(log, release) }
+        hold(release)
+    }
+
+    private func hold(_ release: Release) {
+        guard !commit.isDiscarded else { return release.drop() }
+        awaitedPosition = log.position
+        shard.whenCommitted(log, release)
     }
 
     /// Records the run's pending operations now if they are large or would be rejected, so that they cannot
@@ -113,9 +119,7 @@ extension LiveActor {
 
     /// Calls `then` when everything that was appended to the partition so far is committed (R17), and never
     /// if the epoch ends first.
-    func whenCommitted(_ then: @escaping () -> Void) {
-        if !commit.isDiscarded { shard.whenCommitted(log, .call(then)) }
-    }
+    func whenCommitted(_ then: @escaping () -> Void) { hold(.call(then)) }
 
     /// Reverts what an unwritten record has done to the partition's outbox and inbox.
     func withdraw(_ operations: [TurnOperation] = []) {

@@ -43,6 +43,8 @@ final class LiveActor: @unchecked Sendable {
     #endif
     var commit: ActorCommit
     var lastPosition = LogPosition.zero
+    /// The last position whose commit the actor has waited for. It can be a record of another actor.
+    var awaitedPosition = LogPosition.zero
 
     /// Whether the run has a history; nil until `refusesMessages` needs it.
     var hasWorked: Bool?
@@ -126,7 +128,7 @@ final class LiveActor: @unchecked Sendable {
     /// Whether the actor only waits, and so can hibernate.
     var isQuiet: Bool {
         lifecycle.isActive && turn == nil && slot.queue.senderCount == 0 && (run.isStopped || run.isWaiting)
-            && log.isCommitted && !parts.isBusy(at: now)
+            && log.committed >= max(lastPosition, awaitedPosition) && !parts.isBusy(at: now)
     }
 
     /// Whether a change of owner would interrupt running code.
