@@ -75,6 +75,12 @@ struct IndexSearch {
         var selections = filter.selections(statuses: statuses)
         if filter.restrictsKeys, selections.isEmpty { selections = [filter.keyRanges] }
         let ordered = counter == nil ? filter.ranges(orderedBy: page.sort.field, statuses: statuses) : nil
+        // The ranges of `since` select by status too, so their scan skips nothing.
+        if let ordered, page.sort.field == .since, selections.count == 1, !filter.restrictsKeys,
+            !statuses.allSatisfy(filter.includes)
+        {
+            return try scan(ordered, index, filter)
+        }
         // Reading all m candidates costs m entries. An ordered scan skips about total / m entries for each
         // match, and needs few matches from each partition. So the two cost the same near √total.
         let few = Int(Double(2 * total).squareRoot()) + 8
