@@ -1,6 +1,7 @@
 import ActorHost
 import Apus
 import ClientProtocol
+import PartitionStore
 import Testing
 import WorkflowTrials
 
