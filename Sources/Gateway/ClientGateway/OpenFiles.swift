@@ -7,10 +7,10 @@ import Darwin
 #endif
 
 /// The limit on open files, of which each connection needs one.
-enum OpenFiles {
+package enum OpenFiles {
     /// Raises the process's limit as far as the system allows without privileges.
     /// - Returns: the limit now in force.
-    static func raiseLimit() -> Int {
+    package static func raiseLimit() -> Int {
         var limit = rlimit()
         #if canImport(Glibc)
         let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)

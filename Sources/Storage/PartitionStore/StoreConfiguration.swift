@@ -76,4 +76,10 @@ public struct StoreConfiguration: Sendable {
         partitionCount = member.ring.partitionCount
         isReplicated = true
     }
+
+    /// Raises `openTablesMax` as far as the process's limits allow, because reopening a state store costs
+    /// more than a transaction. Each store takes two files, so they use at most a quarter of the limit.
+    package mutating func fit(openFiles: Int, memoryBytes: Int) {
+        openTablesMax = max(openTablesMax, min(openFiles / 8, memoryBytes / (2 << 20)))
+    }
 }
