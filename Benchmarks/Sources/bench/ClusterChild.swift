@@ -74,8 +74,11 @@ enum ClusterChild {
         let cluster = ClusterConfiguration(
             mesh: MeshAddress(host: "127.0.0.1", port: meshPort),
             journalBytesMax: arguments.count > 3 ? Int(arguments[3]) : nil)
+        var configuration = NodeConfiguration(dataDirectory: arguments[0], port: port)
+        // Leaves most of a low limit on open files to the state stores.
+        configuration.gateway.connectionsMax = 1_000
         let node = try await MemberNode.start(
-            BenchRegistry(), configuration: NodeConfiguration(dataDirectory: arguments[0], port: port),
+            BenchRegistry(), configuration: configuration,
             cluster: cluster, logger: logger, say: { _ in }, onFailure: { fatalError("\($0)") })
         tell("ready")
         for await line in lines() {

@@ -154,7 +154,9 @@ public final class MemberNode: Sendable {
         guard var storage = directory.storeConfiguration else { throw MembershipError.busy }
         if let limit = settings.cluster.journalBytesMax { storage.journalBytesMax = limit }
         let host = settings.configuration.settings
-        storage.fit(openFiles: OpenFiles.raiseLimit(), memoryBytes: host.memoryBytesMax ?? host.memory.limit)
+        storage.fit(
+            spareFiles: OpenFiles.raiseLimit() - settings.configuration.gateway.connectionsMax,
+            memoryBytes: host.memoryBytesMax ?? host.memory.limit)
         storage.diskReserveBytes = settings.configuration.diskReserveBytes
         let store = try PartitionStore.open(storage, holding: directory.lock)
         if let warning = administrator.certificateWarning { settings.logger.warning("\(warning)") }

@@ -69,8 +69,7 @@ public final class ClientGateway: Sendable {
         configuration: GatewayConfiguration = .init(), logger: Logger
     ) async throws -> ClientGateway {
         // Files that the node itself needs stay free, whatever clients do.
-        let files = OpenFiles.raiseLimit()
-        let limit = max(64, files - 512 - files / 4)
+        let limit = max(64, OpenFiles.raiseLimit() - 512)
         let connections = ConnectionRegistry(limit: min(configuration.connectionsMax, limit))
         let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, configuration.threads))
         var inboxes: [ObjectIdentifier: LoopWorkQueue] = [:]

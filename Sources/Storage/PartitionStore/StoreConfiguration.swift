@@ -78,8 +78,8 @@ public struct StoreConfiguration: Sendable {
     }
 
     /// Raises `openTablesMax` as far as the process's limits allow, because reopening a state store costs
-    /// more than a transaction. Each store takes two files, so they use at most a quarter of the limit.
-    package mutating func fit(openFiles: Int, memoryBytes: Int) {
-        openTablesMax = max(openTablesMax, min(openFiles / 8, memoryBytes / (2 << 20)))
+    /// more than a transaction. Each store takes two files, so they use at most half of `spareFiles`.
+    package mutating func fit(spareFiles: Int, memoryBytes: Int) {
+        openTablesMax = max(openTablesMax, min(spareFiles / 4, memoryBytes / (2 << 20)))
     }
 }

@@ -247,11 +247,11 @@ import Testing
 
     @Test(arguments: [
         (files: 1_024, mebibytes: 16_384, open: 512), (files: 1 << 20, mebibytes: 512, open: 512),
-        (files: 16_384, mebibytes: 16_384, open: 2_048), (files: 1 << 20, mebibytes: 8_192, open: 4_096),
+        (files: 8_192, mebibytes: 16_384, open: 2_048), (files: 1 << 20, mebibytes: 8_192, open: 4_096),
     ])
     func `More state stores stay open if files and memory allow`(files: Int, mebibytes: Int, open: Int) {
         var configuration = StoreConfiguration(directory: "unused")
-        configuration.fit(openFiles: files, memoryBytes: mebibytes << 20)
+        configuration.fit(spareFiles: files, memoryBytes: mebibytes << 20)
         #expect(configuration.openTablesMax == open)
     }
 
