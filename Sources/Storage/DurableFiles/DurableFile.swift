@@ -29,19 +29,6 @@ package enum DurableFile<Failure: FileFailure> {
         }
     }
 
-    /// Creates a directory and its missing parents, and syncs the name of each.
-    package static func createDirectoryWithParents(_ path: String) throws(Failure) {
-        var directory = path.hasPrefix("/") ? "" : "."
-        for name in path.split(separator: "/").dropLast() {
-            directory += "/" + name
-            if !exists(directory) { try createDirectory(directory) }
-        }
-        // With a trailing slash, `parent(of:)` would return the directory itself.
-        var path = path
-        while path.count > 1, path.hasSuffix("/") { path.removeLast() }
-        try createDirectory(path)
-    }
-
     /// The directory that a file is in.
     package static func parent(of path: String) -> String {
         guard let slash = path.lastIndex(of: "/") else { return "." }

@@ -26,7 +26,7 @@ struct Opening {
                 \(configuration.partitionCount)
                 """)
         }
-        try DurableFile.createDirectoryWithParents(directory)
+        try DurableFile.createDirectory(directory)
         let lock = if let lock { lock } else { try DirectoryLock(directory: directory) }
         let identity = try identity()
         try RestoredTables(directory: directory).remove()

@@ -40,7 +40,7 @@ package struct RestoredTables {
 
     /// Creates a temporary directory inside the data directory, unless the data directory is in use.
     package func makeDownloadDirectory() throws(StoreError) -> String {
-        try DurableFile.createDirectoryWithParents(data)
+        try DurableFile.createDirectory(data)
         let lock = try DirectoryLock(directory: data)
         defer { lock.release() }
         try requireEmpty()
@@ -69,7 +69,7 @@ package struct RestoredTables {
     package func prepare(
         _ origin: Origin, _ tables: [PartitionID: String], accessTokens: [UInt8]? = nil, moving: Bool = false
     ) throws(StoreError) {
-        try DurableFile.createDirectoryWithParents(data)
+        try DurableFile.createDirectory(data)
         let lock = try DirectoryLock(directory: data)
         defer { lock.release() }
         try requireEmpty()

@@ -15,8 +15,7 @@ import Testing
     @Test("D29: a founded directory says who it is, and its node is the only voter")
     func founding() throws {
         let scratch = try Scratch()
-        // The parent directories do not exist yet.
-        let path = scratch.sub("var/apus/n1")
+        let path = scratch.sub("n1")
         var founding = Founding(partitions: 8)
         founding.settings.replicationFactor = 3
         let made: Membership

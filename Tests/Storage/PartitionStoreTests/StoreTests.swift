@@ -318,18 +318,10 @@ import Testing
         return fcntl(descriptor, 36, &range) == 0 && range.l_type == F_WRLCK
     }
 
-    @Test(arguments: ["a/b/c", "a//b/c/", "a/./x/../b/c"])
-    func `Missing parents of the data directory are created`(name: String) throws {
-        let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub(name)))
-        #expect(try PartitionStore.storedIdentity(in: scratch.sub("a/b/c"))?.store == store.identity.store)
-        try store.close()
-    }
-
     @Test func `A directory that cannot be used is refused with a sentence`() throws {
         let scratch = Scratch()
         try Data([1]).write(to: URL(fileURLWithPath: scratch.sub("file")))
-        for path in [scratch.sub("file"), "/proc/apus-store"] {
+        for path in [scratch.sub("file"), "/proc/apus-store", scratch.sub("missing/data")] {
             do {
                 _ = try PartitionStore.open(.test(path))
                 Issue.record("\(path) was accepted")
