@@ -1,4 +1,3 @@
-import ActorHost
 import Apus
 import ApusIdentifiers
 import ByteCoding
@@ -8,6 +7,8 @@ import PartitionStore
 import Synchronization
 import Testing
 import WorkflowTrials
+
+@testable import ActorHost
 
 /// Answers when the door is open.
 private struct Doorkeeper: DurableActor {
@@ -28,6 +29,26 @@ private struct Doorkeeper: DurableActor {
 
 private struct House: Registry {
     let doorkeeper = Doorkeeper()
+}
+
+/// Rings ten seconds after its creation, while its only step keeps running.
+private struct Bell: DurableActor {
+    struct State: DurableState { var rings = 0 }
+    struct Actions: Declarations {
+        let ring = Action<NoInput, NoOutput> { $0.state.rings += 1 }
+    }
+
+    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) {
+        turn.schedule(after: .seconds(10)) { $0.ring() }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.step("hang", timeout: nil) { try await Task.sleep(for: .seconds(3_600)) }
+    }
+}
+
+private struct Tower: Registry {
+    let bell = Bell()
 }
 
 /// A partition is given up at a step boundary, so that a planned change of owner cuts nothing off.
@@ -121,6 +142,40 @@ private struct House: Registry {
         #expect(await node.replies(1) == ["waits: 1"])
         #expect(await node.until { node.noted("two") == 1 })
         #expect(await node.host.servedPartitions() == [node.partition])
+        try await node.host.stop()
+    }
+
+    @Test("A schedule that became due during a handover fires when the handover is cancelled")
+    func scheduleAfterCancellation() async throws {
+        let node = try MovingNode(registry: { _ in Tower() })
+        await node.own()
+        _ = try await node.perform(.getOrCreate(input: nil), kind: "bell")
+        let done = Self.begin(node)
+        await node.settle()
+        node.clock.advance(by: .seconds(20))
+        await node.settle()
+        #expect(try await node.perform(.describe, kind: "bell").contains(#""rings":0"#) && !done.isOn)
+        node.host.handOver(node.partition, Self.epoch, .cancel)
+        await node.settle()
+        #expect(try await node.perform(.describe, kind: "bell").contains(#""rings":1"#))
+        node.host.abandon()
+    }
+
+    @Test("A waiting run keeps its status if a handover ends after a graceful stop has closed the run")
+    func statusAfterStopAndHandover() async throws {
+        let node = try MovingNode { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
+        await node.own()
+        _ = try await node.perform(.getOrCreate(input: nil))
+        let (shard, address) = (node.host.shard(of: node.partition), try MovingNode.address("a"))
+        await shard.executor.run {
+            guard let actor = shard.partition(of: address)?.actors[address] else { return }
+            actor.deactivation.settle()
+            actor.run.close()
+            actor.deactivation.leaveForHandover()
+        }
+        await node.settle()
+        let description = try await node.perform(.describe)
+        #expect(description.contains(#""status":"waiting""#) && description.contains(#""awake":false"#))
         try await node.host.stop()
     }
 

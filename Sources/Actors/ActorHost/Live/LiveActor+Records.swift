@@ -81,6 +81,8 @@ extension LiveActor {
 
     /// Adds to the next record what the run waits for.
     func describeRun() {
+        // Closed code has no waits left to describe, and its last record has described them.
+        guard !run.isClosed || commit.wake.isNow else { return }
         run.describe()
         if run.record != commit.run { run.markChanged() }
     }

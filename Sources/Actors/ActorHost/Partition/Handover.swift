@@ -37,7 +37,11 @@ final class Handover {
         case .cancel:
             delayWatcher = nil
             guard exchange(&onDone, with: nil) != nil else { return }
-            for actor in log.actors.sorted { actor.run.beginHeldSteps() }
+            for actor in log.actors.sorted {
+                actor.run.beginHeldSteps()
+                // Its timer has ignored the schedules during the handover.
+                if actor.lifecycle.isActive { actor.arm() }
+            }
             if log.phase == .handingOver { log.resume() }
         }
     }
