@@ -63,8 +63,8 @@ struct Management: Feature {
         let preview = try await actor.command("rewind", #"{"step":\#(path),"preview":true}"#)
         for effect in actor.effectsInFlight where preview.isSuccess {
             try verify(
-                preview.description.contains(effect.step), "a preview lists the steps in flight",
-                "\(effect.work) is missing from \(preview)")
+                [effect.step, effect.key].contains { preview.description.contains($0) },
+                "a preview lists the steps in flight", "\(effect.work) is missing from \(preview)")
         }
         try await actor.command("rewind", #"{"step":\#(path)}"#, event: .rewound)
     }

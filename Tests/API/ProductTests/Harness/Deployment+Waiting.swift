@@ -93,12 +93,13 @@ extension Deployment {
 }
 
 extension ActorHost {
-    /// Counts the partitions that are served here and have no uncommitted records.
+    /// Counts the partitions that are served here and have no uncommitted records. A handover holds back
+    /// steps and schedules, so its partition does not count.
     fileprivate func committedPartitionCount() async -> Int {
         var count = 0
         for shard in shards {
             count += await shard.executor.run {
-                shard.partitions.values.count { $0.isServing && $0.isCommitted }
+                shard.partitions.values.count { $0.isServing && $0.isCommitted && !$0.holdsSteps }
             }
         }
         return count
