@@ -61,10 +61,7 @@ extension Sections {
         let count = Bench.setting("BENCH_SLEEPERS") ?? 200_000
         let grown = try child("create", directory, count)
         let fresh = try child("serve", directory, count)
-        // The targets apply to a million runs, and a smaller node would reach them too easily.
-        func target(_ text: String, _ isReached: Bool) -> (String, Bool) {
-            count == 1_000_000 ? (text, isReached) : ("-", true)
-        }
+        let target = TargetAtSize(1_000_000, measured: count)
         return [
             Figure(
                 "node with \(count.grouped) hibernated runs, after a restart", fresh.megabytes, "MB",

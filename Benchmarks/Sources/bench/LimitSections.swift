@@ -43,12 +43,13 @@ extension Sections {
         let directory = BenchNode.freshDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let count = Bench.setting("BENCH_BACKLOG") ?? 100_000
+        let target = TargetAtSize(500_000, measured: count)
         let report = try child("backlog", directory, count)
         return [
             Figure(
                 "peak memory, \(count.grouped) runs behind a slow service", report.megabytes, "MB",
                 beside: (report.baseline, "the same node empty, MB"),
-                wanted: count == 500_000 ? ("<= 500 MB", report.megabytes <= 500) : ("-", true)),
+                wanted: target("<= 500 MB", report.megabytes <= 500)),
             Figure("  until all have finished, once it responds", report.seconds, "s"),
         ]
     }

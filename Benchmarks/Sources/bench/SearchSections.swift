@@ -42,6 +42,7 @@ extension Sections {
         let bench = try await BenchNode(idle: .milliseconds(1), polls: false)
         defer { bench.remove() }
         let count = Bench.setting("BENCH_SEARCHED") ?? 200_000
+        let target = TargetAtSize(1_000_000, measured: count)
         try await bench.performAll("purchase", 0..<count, batch: 10_000, .getOrCreate(input: nil))
         try await bench.allAsleep()
         let client = try Client(BenchRegistry.self, node: "http://127.0.0.1:\(bench.node.port)")
@@ -63,14 +64,14 @@ extension Sections {
             figures.append(
                 Figure(
                     "\(count.grouped) actors: \(name), p50", millis, "ms",
-                    wanted: target("<= 50 ms", millis <= 50, count: count))
+                    wanted: target("<= 50 ms", millis <= 50))
             )
         }
         let groups = try await medianMillis {
             _ = try await purchases.count(failed, by: [.step, .errorType])
         }
         figures.append(Figure("  1% failed runs by step and error, p50", groups, "ms"))
-        figures.append(try await metricsCost(bench, count: count))
+        figures.append(try await metricsCost(bench, count: count, target))
         // An idle node closes its state stores after five seconds.
         try await Task.sleep(for: .seconds(7))
         let cold = try await ContinuousClock().measure { _ = try await purchases.list(customer) }
@@ -108,7 +109,9 @@ extension Sections {
     }
 
     /// Every partition changes between two scrapes, so that no cached figure is used.
-    private static func metricsCost(_ bench: BenchNode, count: Int) async throws -> Figure {
+    private static func metricsCost(
+        _ bench: BenchNode, count: Int, _ target: TargetAtSize
+    ) async throws -> Figure {
         var millis: [Double] = []
         for _ in 0..<3 {
             try await bench.performAll("purchase", 0..<min(count, 3_000), .action("touch", input: .null))
@@ -120,12 +123,7 @@ extension Sections {
         }
         return Figure(
             "  CPU for /metrics, p50", millis.median, "ms",
-            wanted: target("<= 20 ms", millis.median <= 20, count: count))
-    }
-
-    /// The targets apply to a million actors, and a smaller node would reach them too easily.
-    private static func target(_ text: String, _ isReached: Bool, count: Int) -> (String, Bool) {
-        count == 1_000_000 ? (text, isReached) : ("-", true)
+            wanted: target("<= 20 ms", millis.median <= 20))
     }
 
     private static func medianMillis(_ body: () async throws -> Void) async throws -> Double {

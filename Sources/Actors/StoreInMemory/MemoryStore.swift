@@ -82,7 +82,7 @@ package final class MemoryStore: HostStore {
         return MemoryStore(copying: tables, of: self, crashAfter: left)
     }
 
-    /// What a new process finds after a forced promotion has returned one partition to an earlier state.
+    /// The store of a new process after a forced promotion has returned one partition to an earlier state.
     package func reopened(reverting partition: PartitionID, to earlier: MemoryStore) -> MemoryStore {
         var tables = live.withLock { $0.tables }
         let old = earlier.live.withLock { $0.tables }
