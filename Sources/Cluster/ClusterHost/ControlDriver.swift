@@ -308,6 +308,7 @@ public actor ControlDriver: ControlPlane {
                 send(Frame(ClusterFrames.controlReply, reply.encoded()), to: node)
             }
         }
+        if let leader = output.newLeader { take(client.handle(.elected(leader))) }
         if output.hasMapChanged, let map = server.state.map { take(client.handle(.applied(map))) }
     }
 

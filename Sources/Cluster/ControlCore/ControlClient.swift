@@ -11,6 +11,8 @@ public struct ControlClient: Sendable {
         /// This node's own part of the consensus group has come to that map: a voter knows it before others
         /// tell it, above all whom not to listen to any more (R15).
         case applied(ClusterMap)
+        /// This node's own member of the consensus group has seen a new leader.
+        case elected(NodeID)
         /// The incarnation of that life is on this node's disk.
         case incarnationPersisted
         /// To be applied by the leader; the outcome comes under the token.
@@ -80,9 +82,7 @@ public struct ControlClient: Sendable {
 
     public private(set) var registration: Registration
     public private(set) var follower = MapFollower()
-    /// Whom to ask; the first is the one that answered last.
-    private var voters: [ControlPeer]
-    private var target = 0
+    private var choice: VoterChoice
     package private(set) var phase = Phase.registering
     private var nextID: UInt64
     private var waiting: [UInt64: Waiting] = [:]
@@ -118,7 +118,7 @@ public struct ControlClient: Sendable {
     /// - Parameter seed: makes the identifiers of this process's requests differ from an earlier one's.
     public init(registration: Registration, voters: [ControlPeer], seed: UInt64) {
         self.registration = registration
-        self.voters = voters
+        choice = VoterChoice(voters)
         nextID = seed << 24
     }
 
@@ -140,11 +140,7 @@ public struct ControlClient: Sendable {
     }
 
     /// How peers are named that the map knows.
-    public mutating func setVoters(_ peers: [ControlPeer]) {
-        guard !peers.isEmpty, peers != voters else { return }
-        voters = peers
-        target = 0
-    }
+    public mutating func setVoters(_ peers: [ControlPeer]) { choice.replace(with: peers) }
 
     public mutating func handle(_ event: Event) -> [Effect] {
         var effects: [Effect] = []
@@ -152,6 +148,7 @@ public struct ControlClient: Sendable {
         case .tick: tick(&effects)
         case .reply(let reply, let peer): receive(reply, peer, &effects)
         case .applied(let map): follow([.snapshot(map)], &effects)
+        case .elected(let leader): choice.elected(leader)
         case .incarnationPersisted:
             guard case .persisting(let life, let version) = phase else { break }
             phase = .confirming(life, version)
@@ -161,8 +158,7 @@ public struct ControlClient: Sendable {
         case .handOver(let wanted): beginHandovers(wanted, &effects)
         case .readyToHandOver(let partition, let epoch): finishHandover(partition, epoch, &effects)
         case .delayHandover(let partition, let epoch, let ticks): delayHandover(partition, epoch, ticks)
-        case .gone(let peer):
-            for id in waiting.keys.sorted() where waiting[id]?.peer == peer { retry(id, &effects) }
+        case .gone(let peer): retryAll(at: peer, &effects)
         }
         return effects
     }
@@ -210,7 +206,7 @@ public struct ControlClient: Sendable {
             life: life, condition: condition, complaints: complaints.sorted { $0.node < $1.node },
             silences: silences)
         let request = ControlRequest(id: 0, body: .heartbeat(heartbeat))
-        for voter in voters { effects.append(.send(request, to: voter)) }
+        for voter in choice.voters { effects.append(.send(request, to: voter)) }
     }
 
     /// A node that hears nobody may be heard. If it dropped the copies that seem silent to it, it would have
@@ -232,7 +228,7 @@ public struct ControlClient: Sendable {
     mutating func ask(
         _ purpose: Purpose, _ body: ControlRequest.Body, _ effects: inout [Effect]
     ) {
-        guard waiting.count < Self.queueMax, !voters.isEmpty else { return fail(purpose, &effects) }
+        guard waiting.count < Self.queueMax, choice.current != nil else { return fail(purpose, &effects) }
         let request = ControlRequest(id: nextID, body: body)
         nextID += 1
         // A map comes from whoever has one; commands go where the leader is thought to be.
@@ -242,8 +238,7 @@ public struct ControlClient: Sendable {
     }
 
     private mutating func send(_ id: UInt64, _ effects: inout [Effect]) {
-        guard let request = waiting[id]?.request, !voters.isEmpty else { return }
-        let peer = voters[target % voters.count]
+        guard let request = waiting[id]?.request, let peer = choice.current else { return }
         waiting[id]?.peer = peer
         effects.append(.send(request, to: peer))
     }
@@ -253,28 +248,28 @@ public struct ControlClient: Sendable {
     /// removed from the group may name a leader of long ago, and two of them would send an asker around.
     private mutating func redirect(_ id: UInt64, to leader: NodeID?, _ effects: inout [Effect]) {
         let isFirst = waiting[id]?.wasRedirected == false
-        let place = leader.flatMap { leader in
-            isFirst ? voters.firstIndex(of: ControlPeer(rawValue: leader.rawValue)) : nil
-        }
-        if let place { target = place } else { turnAway(from: waiting[id]?.peer) }
+        let followsHint = isFirst && leader.map { choice.choose($0) } == true
+        if !followsHint { choice.turnAway(from: waiting[id]?.peer) }
         waiting[id]?.wasRedirected = true
         waiting[id]?.peer = nil
-        if place != nil { send(id, &effects) }
+        if followsHint { send(id, &effects) }
     }
 
     /// The request or its answer was lost. What can be asked twice is asked anew; the others' fate is told as
     /// unknown.
     private mutating func retry(_ id: UInt64, _ effects: inout [Effect]) {
         guard let request = waiting.removeValue(forKey: id) else { return }
-        turnAway(from: request.peer)
+        choice.turnAway(from: request.peer)
         fail(request.purpose, &effects)
     }
 
-    /// Asks the next voter from now on. Many requests fail at one voter together; only the first of them
-    /// counts, or they could lead around in a circle.
-    private mutating func turnAway(from peer: ControlPeer?) {
-        guard !voters.isEmpty, voters[target % voters.count] == peer else { return }
-        target = (target + 1) % voters.count
+    private mutating func retryAll(at peer: ControlPeer, _ effects: inout [Effect]) {
+        for id in waiting.keys.sorted() where waiting[id]?.peer == peer { retry(id, &effects) }
+    }
+
+    /// The voters that the map shows as down. A leader that was declared down still responds.
+    private var downVoters: [ControlPeer] {
+        choice.voters.filter { $0 != choice.leader && map?[NodeID(rawValue: $0.rawValue)]?.liveness == .down }
     }
 
     private func fail(_ purpose: Purpose, _ effects: inout [Effect]) {
@@ -298,7 +293,7 @@ public struct ControlClient: Sendable {
             if request.peer == peer { redirect(reply.id, to: leader, &effects) }
         case .unavailable:
             waiting[reply.id] = nil
-            turnAway(from: peer)
+            choice.turnAway(from: peer)
             fail(request.purpose, &effects)
         case .map(let updates):
             waiting[reply.id] = nil
@@ -346,7 +341,7 @@ public struct ControlClient: Sendable {
     }
 
     private mutating func follow(_ updates: [MapUpdate], _ effects: inout [Effect]) {
-        let before = follower.version
+        let (before, downBefore) = (follower.version, downVoters)
         for update in updates {
             if case .contradiction(let reason) = follower.follow(update) {
                 phase = .stopped
@@ -355,6 +350,11 @@ public struct ControlClient: Sendable {
         }
         guard follower.version > before else { return }
         effects.append(.mapChanged)
+        // Only the change counts: with an outdated map, a node must still try every voter.
+        for voter in downVoters where !downBefore.contains(voter) {
+            choice.turnAway(from: voter)
+            retryAll(at: voter, &effects)
+        }
         followHandovers(&effects)
         begin(&effects)
         if case .up(let life) = phase { stopIfOver(life, &effects) }

@@ -26,6 +26,8 @@ public struct ControlServer: Sendable {
         public var messages: [Raft.Message] = []
         public var replies: [(peer: ControlPeer, reply: ControlReply)] = []
         public var hasMapChanged = false
+        /// The leader of the group, if it has changed.
+        public var newLeader: NodeID?
         /// The process must stop (R14).
         public var fault: Raft.Fault?
         /// Set together with `fault` if the cause is a log entry or a snapshot from a newer release.
@@ -94,6 +96,7 @@ public struct ControlServer: Sendable {
     /// - Parameter time: goes into the log for display and grace periods.
     public mutating func handle(_ event: Event, time: Timestamp) -> Output {
         var output = Output()
+        let leader = raft.leader
         switch event {
         case .tick:
             advance(raft.handle(.tick), &output)
@@ -108,6 +111,7 @@ public struct ControlServer: Sendable {
             nextToken += 1
         }
         if raft.role != .leader { giveUp(&output) }
+        if raft.leader != leader { output.newLeader = raft.leader?.node }
         return output
     }
 

@@ -117,6 +117,38 @@ import Testing
         #expect(peer != Electorate.peer(0))
     }
 
+    private func receiver(of client: inout ControlClient) -> ControlPeer? {
+        if case .send(_, let peer) = client.handle(.propose(token: 99, [])).first { peer } else { nil }
+    }
+
+    @Test func commandsFollowAnElection() {
+        var client = RegistrationTests.client(Electorate.registration(node: 0, store: 1))
+        _ = client.handle(.elected(Electorate.node(2)))
+        #expect(receiver(of: &client) == Electorate.peer(2))
+        client.setVoters([Electorate.peer(1), Electorate.peer(2)])
+        #expect(receiver(of: &client) == Electorate.peer(2))
+    }
+
+    /// A leader that is declared down still responds, for example to the command that says so.
+    @Test(arguments: [false, true]) func requestsLeaveAVoterThatIsDeclaredDown(isLeader: Bool) throws {
+        var electorate = try Electorate()
+        var client = try RegistrationTests.bringUp(&electorate, Electorate.registration(node: 0, store: 1))
+        var other = try RegistrationTests.bringUp(
+            &electorate, Electorate.registration(node: 1, store: 2), at: Electorate.peer(1))
+        let leader = electorate.elect()
+        _ = client.handle(.applied(try #require(electorate.servers[leader].state.map)))
+        client.setVoters([Electorate.peer(1), Electorate.peer(2)])
+        if isLeader { _ = client.handle(.elected(Electorate.node(1))) }
+        _ = client.handle(.propose(token: 5, []))
+
+        let verdict = other.handle(.propose(token: 1, [down(try #require(other.life))]))
+        _ = electorate.run(verdict, of: &other, at: Electorate.peer(1))
+        let said = client.handle(.applied(try #require(electorate.servers[leader].state.map)))
+        #expect(said.contains(.mapChanged))
+        #expect(said.contains(.unknown(token: 5)) == !isLeader)
+        #expect(receiver(of: &client) == Electorate.peer(isLeader ? 1 : 2))
+    }
+
     /// Else the only copy in sync might be on a node that everybody hears and that hears nobody (D25).
     @Test func whoDropsACopyMustHearTheLeaderFirst() throws {
         var electorate = try Electorate()

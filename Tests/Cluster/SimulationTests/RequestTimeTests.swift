@@ -27,8 +27,8 @@ import Testing
     enum Fault: CaseIterable, Sendable {
         case killed, poweredOff, paused, cutOff
 
-        func script(_ victim: Int) -> [ScriptedEvent.Kind] {
-            let others = (0..<3).filter { $0 != victim }
+        func script(_ victim: Int, of machines: Int = 3) -> [ScriptedEvent.Kind] {
+            let others = (0..<machines).filter { $0 != victim }
             switch self {
             case .killed, .poweredOff: return [.stop([victim])]
             case .paused: return [.pause(victim)]
@@ -57,6 +57,19 @@ import Testing
             }
             #expect(calls.contains { $0.upperBound - $0.lowerBound > Self.second / 2 }, "seed \(seed)")
             print("\(fault), seed \(seed): failover until \(end) µs, its calls until \(latest) µs")
+        }
+    }
+
+    /// The verdict needs two seconds of silence. A request to the silent leader must not add its timeout.
+    @Test("The failover of a silent leader is not delayed by requests to it", arguments: [3, 5])
+    func silentLeader(machines: Int) throws {
+        for seed in 0..<(Budget.number("APUS_SIMULATION_FAILOVERS") ?? 1) {
+            var settings = Self.settings(seed, until: 9 * Self.second, Fault.cutOff.script(0, of: machines))
+            settings.machines = machines
+            settings.clients = 2
+            let end = try #require(try Simulation.run(settings).failoverEnds[0], "seed \(seed)")
+            #expect(end - Self.failure < 3 * Self.second, "seed \(seed)")
+            print("\(machines) machines, seed \(seed): failover after \(end - Self.failure) µs")
         }
     }
 

@@ -129,6 +129,7 @@ extension Simulation {
             send(.reply(reply), from: index, to: machine(peer, seenBy: index), isControl: true)
         }
         watch(at: index) { $0.observe(process.server, at: index) }
+        if let leader = output.newLeader { take(process.client.handle(.elected(leader)), at: index) }
         guard output.hasMapChanged, let map = process.server.state.map else { return }
         watch(at: index) { $0.decide(map) }
         if whole != nil { noteFailovers(map) }
