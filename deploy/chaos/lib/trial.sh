@@ -160,9 +160,12 @@ node_serves() { in_client apus status --node "$(node_url "$1")" > /dev/null 2>&1
 is_whole() {
     local node description name
     for node in $(node_names); do node_serves "$node" || return 1; done
-    description=$(in_client apus cluster show --json --node "$(node_url "$founder")" 2> /dev/null) || return 1
-    for name in partitionsAtRisk partitionsWithoutOwner partitionsOffline; do
-        [[ $(json_number "$name" <<< "$description") == 0 ]] || return 1
+    # Every node must agree: one that was cut off still has the map from before the fault.
+    for node in $(node_names); do
+        description=$(in_client apus cluster show --json --node "$(node_url "$node")" 2> /dev/null) || return 1
+        for name in partitionsAtRisk partitionsWithoutOwner partitionsOffline; do
+            [[ $(json_number "$name" <<< "$description") == 0 ]] || return 1
+        done
     done
 }
 
