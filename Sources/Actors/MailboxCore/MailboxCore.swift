@@ -96,8 +96,10 @@ public struct MailboxCore: Sendable {
     /// Removes a message from its queue.
     public mutating func remove(_ message: QueuedMessage) { queues[message.queue]?.remove(message) }
 
-    /// Removes a message whose queue is not known. This examines all messages.
-    public mutating func remove(_ number: UInt64) { _ = removeAll { $0.number == number } }
+    /// Removes messages whose queues are not known, in one pass over all messages.
+    public mutating func remove(numbers: Set<UInt64>) {
+        if !numbers.isEmpty { _ = removeAll { numbers.contains($0.number) } }
+    }
 
     /// Removes the messages that were taken before and put back.
     public mutating func removeRedelivered() -> [QueuedMessage] {

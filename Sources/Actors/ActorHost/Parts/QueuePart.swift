@@ -261,7 +261,7 @@ final class QueuePart: ActorPart {
     func reveal(in queue: String, at time: UInt64) { mailbox.reveal(in: queue, at: time) }
 
     func remove(_ message: QueuedMessage) { mailbox.remove(message) }
-    func remove(_ number: UInt64) { mailbox.remove(number) }
+    func remove(numbers: Set<UInt64>) { mailbox.remove(numbers: numbers) }
 
     func removeRedelivered() -> [QueuedMessage] { mailbox.removeRedelivered() }
 

@@ -316,7 +316,7 @@ struct RunReset {
     fileprivate func apply(_ recovery: RunRecovery) -> [TurnOperation] {
         run.state.core.apply(recovery, at: run.now)
         run.host.report(.unstalled)
-        for number in recovery.retaken { run.host.queues.remove(number) }
+        run.host.queues.remove(numbers: recovery.retaken)
         return recovery.changed.map(TurnOperation.init)
             + recovery.deleted.sorted().map(TurnOperation.deleteEntry)
             + recovery.retaken.sorted().map(TurnOperation.deleteMessage)
