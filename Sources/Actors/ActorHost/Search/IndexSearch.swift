@@ -75,10 +75,7 @@ struct IndexSearch {
         var selections = filter.selections(statuses: statuses)
         if filter.restrictsKeys, selections.isEmpty { selections = [filter.keyRanges] }
         let ordered = counter == nil ? filter.ranges(orderedBy: page.sort.field, statuses: statuses) : nil
-        // The ranges of `since` select by status too, so their scan skips nothing.
-        if let ordered, page.sort.field == .since, selections.count == 1, !filter.restrictsKeys,
-            !statuses.allSatisfy(filter.includes)
-        {
+        if let ordered, filter.isNarrowest(orderedBy: page.sort.field, statuses: statuses) {
             return try scan(ordered, index, filter)
         }
         // Reading all m candidates costs m entries. An ordered scan skips about total / m entries for each

@@ -90,9 +90,7 @@ struct KindFilter {
         if let text { byKey.append(text.ranges) }
         var all = byKey.map(withinKeys) + tests.compactMap(\.valueRange).map { [$0] }
         if since != (0, .max) { all.append(sinceRanges(statuses)) }
-        if !statuses.allSatisfy(includes) {
-            all.append(withinKeys(statuses.filter(includes).map { .status($0, of: kind) }))
-        }
+        if !statuses.allSatisfy(includes) { all.append(withinKeys(statusRanges(statuses))) }
         if created != (0, .max) { all.append([createdRange]) }
         return all
     }
@@ -110,6 +108,14 @@ struct KindFilter {
         }
     }
 
+    /// Whether no selection has fewer candidates than the ordered ranges. Those of `since` are separate for
+    /// each status, so they select by both.
+    func isNarrowest(orderedBy field: ActorSort.Field, statuses: [String]) -> Bool {
+        guard field == .since, !restrictsKeys else { return false }
+        return selections(statuses: statuses).allSatisfy(
+            [sinceRanges(statuses), statusRanges(statuses)].contains)
+    }
+
     var keyRanges: [IndexRange] { withinKeys([.keys(of: kind)]) }
     var restrictsKeys: Bool { !keyPrefix.isEmpty || !keyPatterns.isEmpty }
 
@@ -125,6 +131,10 @@ struct KindFilter {
     }
 
     private var createdRange: IndexRange { IndexRange.created(of: kind).times(created) }
+
+    private func statusRanges(_ statuses: [String]) -> [IndexRange] {
+        statuses.filter(includes).map { .status($0, of: kind) }
+    }
 
     private func sinceRanges(_ statuses: [String]) -> [IndexRange] {
         statuses.filter(includes).map { IndexRange.since($0, of: kind).times(since) }
