@@ -523,9 +523,7 @@ let package = Package(
             of: "ApusAgents", in: "API",
             [
                 "RecordedTraces", "ActorHost", "ApusClient", "ApusHTTP", "ApusTesting", "ClientProtocol",
-                "PythonPrograms",
-                "ScriptedModelServer",
-                "StoreInMemory",
+                "DeclaredTypes", "PythonPrograms", "ScriptedModelServer", "StoreInMemory",
             ]),
         tests(
             "ProductTests", in: "API",

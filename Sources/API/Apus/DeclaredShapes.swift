@@ -20,20 +20,24 @@ extension QueueOf: Shaped {
 extension Event: Shaped { fileprivate typealias Output = Payload }
 extension Signal: Shaped { fileprivate typealias Output = Payload }
 
+/// A message that a library sends to its own actor. Its queue is not offered to clients or as an MCP tool.
+package protocol InternalMessage {}
+
 extension KindDefinition {
     func declaration(_ look: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind {
         func shape(_ type: any (Codable & Sendable).Type) -> TypeShape? {
             let none: [any Any.Type] = [NoInput.self, NoOutput.self, Never.self]
             return none.contains { $0 == type } ? nil : look(type)
         }
-        func member<Declaration: Shaped>(_ name: String, _ declared: Declaration) -> DeclaredKind.Member {
-            DeclaredKind.Member(
+        func member<Declaration: Shaped>(_ name: String, _ declared: Declaration) -> DeclaredKind.Member? {
+            if Declaration.Input.self is any InternalMessage.Type { return nil }
+            return DeclaredKind.Member(
                 name: name, input: shape(Declaration.Input.self), output: shape(Declaration.Output.self),
                 isStream: (declared as? any ErasedAsyncAction)?.isStream ?? false)
         }
         func members<Group: Declarations>(_ group: Group.Type) -> [DeclaredKind.Member] {
             DeclarationTable<Group>.shared.members.compactMap { name, declared in
-                (declared as? any Shaped).map { member(name, $0) }
+                (declared as? any Shaped).flatMap { member(name, $0) }
             }
         }
         let notifications = members(Definition.Events.self).map {

@@ -1,6 +1,7 @@
 import ActorHost
 import ApusAgents
 import ApusClient
+import DeclaredTypes
 import Foundation
 import StoreInMemory
 import Testing
@@ -36,6 +37,13 @@ struct ChatTests {
         #expect(model.requests[1].messages.map(\.text) == ["one", "Re: one", "p2"])
         #expect(
             try await node.chat.column("SELECT status FROM answers") == ["stopped", "completed", "completed"])
+    }
+
+    @Test("Clients and MCP are offered the prompts of a chat, but not its internal signals")
+    func declaredQueues() async throws {
+        let queues = await KindReader.read(try RegistryReader.kinds(of: Shop())).flatMap(\.queues).map(\.name)
+        #expect(queues.contains("prompts"))
+        #expect(!queues.contains("chat-signals"))
     }
 
     @Test("A prompt can be rejected while busy, or interrupt the answer")

@@ -86,7 +86,7 @@ public struct ChatEvents: ChatEventGroup {
 }
 
 /// Wakes a part of the run after a command has changed the database. A signal cannot approve a call.
-enum ChatSignal: Hashable, Codable, Sendable {
+enum ChatSignal: Hashable, Codable, Sendable, InternalMessage {
     /// An exchange is waiting to be answered.
     case submitted
     case stopped(exchange: Int)
