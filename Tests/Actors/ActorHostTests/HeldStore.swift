@@ -40,6 +40,15 @@ final class HeldStore: HostStore {
         for mark in marks { tell?([mark]) }
     }
 
+    /// Reports all held commits as one event, as a slow sync does.
+    func releaseDurableAtOnce() {
+        let (marks, tell) = held.withLock { held in
+            held.holdsDurable = false
+            return (exchange(&held.committed, with: []), held.onEvents)
+        }
+        tell?(marks)
+    }
+
     func releaseApplied() {
         let tell = held.withLock { held in
             held.holdsApplied = false
