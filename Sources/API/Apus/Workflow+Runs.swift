@@ -77,6 +77,8 @@ extension Workflow {
         do { output = try await driver.call(name, in: scope, call, within: timeout) } catch let error
             as ActorError
         {
+            // The other side ends its wait shortly after the timeout, which a paused run has not noticed.
+            if timeout != nil, error == .deadlineExceeded { return nil }
             try await driver.release(target)
             throw error
         }

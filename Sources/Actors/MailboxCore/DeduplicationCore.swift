@@ -197,9 +197,21 @@ public struct DeduplicationCore: Sendable {
     /// Whether the next call of `sweep` continues an earlier one.
     public var isSweeping: Bool { !unswept.isEmpty }
 
-    /// What a new actor of the same key takes over from a destroyed one: the newest memories, up to that many
-    /// bytes in storage. A session's requests of which the memory is left behind are refused from then on; an
-    /// idempotency key that is left behind is forgotten.
+    /// Deletes the keys that `isVoid` selects.
+    public mutating func forget(where isVoid: (RequestIdentityID, Entry) -> Bool) -> [Change] {
+        let void = keys.filter { isVoid($0.key, $0.value) }.keys
+        for key in void { keys[key] = nil }
+        return void.map(\.encoded).sorted { $0.lexicographicallyPrecedes($1) }.map { .delete(id: $0) }
+    }
+
+    /// Marks the keys without an outcome as destroyed, in memory only. Their requests may have committed
+    /// turns, whose results are deleted with the actor.
+    public mutating func endUnanswered() {
+        for (key, entry) in keys where entry.outcome == nil { keys[key]?.outcome = .destroyed }
+    }
+
+    /// The entries that a new actor of the same key takes over from a destroyed one: the newest outcomes, up
+    /// to that many bytes in storage. The other requests are rejected from then on, and never run again.
     /// - Parameter survives: what an outcome is once the actor is gone.
     public func inheritance(
         bytesMax: Int, _ survives: (Outcome) -> Outcome
@@ -223,15 +235,20 @@ public struct DeduplicationCore: Sendable {
         var floors = sessions.mapValues(\.floor)
         var heir = DeduplicationCore()
         var changes: [Change] = []
+        var withoutOutcome: [Change] = []
         var bytes = 0
-        for memory in memories {
+        for var memory in memories {
             let value = Self.encode(memory.entry)
-            bytes += memory.id.count + value.count
-            if bytes <= bytesMax {
+            if bytes + memory.id.count + value.count <= bytesMax {
+                bytes += memory.id.count + value.count
                 changes.append(.put(id: memory.id, value))
                 heir.take(memory.identity, memory.entry)
             } else if case .session(let id, let sequence) = memory.identity {
                 floors[id] = max(floors[id] ?? 0, sequence)
+            } else {
+                memory.entry.outcome = .destroyed
+                withoutOutcome.append(.put(id: memory.id, Self.encode(memory.entry)))
+                heir.take(memory.identity, memory.entry)
             }
         }
         for (id, floor) in floors.sorted(by: { $0.key < $1.key }) where floor > 0 {
@@ -239,7 +256,7 @@ public struct DeduplicationCore: Sendable {
             heir.restore(id, time) { $0.floor = floor }
             changes.append(.put(id: Self.floorID(id), Self.encodeFloor(floor, time)))
         }
-        return (heir, changes)
+        return (heir, changes + withoutOutcome)
     }
 
     private mutating func take(_ identity: RequestIdentityID, _ entry: Entry) {
@@ -406,4 +423,6 @@ public enum RequestIdentityID: Hashable, Sendable {
 extension RequestIdentityID {
     /// The prefix of the keys under which the calls of other actors are performed. Clients cannot send it.
     public static let callKeyPrefix = "\0call "
+    /// The same for the scheduled asynchronous actions of an actor.
+    public static let firingKeyPrefix = "\0firing "
 }

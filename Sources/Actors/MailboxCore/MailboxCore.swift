@@ -93,6 +93,11 @@ public struct MailboxCore: Sendable {
         }
     }
 
+    /// The numbers of the messages in all queues.
+    public var numbers: Set<UInt64> {
+        Set(queues.values.flatMap { $0.ready.map(\.number) + $0.hidden.map(\.number) })
+    }
+
     /// Removes a message from its queue.
     public mutating func remove(_ message: QueuedMessage) { queues[message.queue]?.remove(message) }
 

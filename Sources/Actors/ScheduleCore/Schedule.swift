@@ -93,7 +93,8 @@ public struct Schedule: Hashable, Sendable {
 
 /// One time that a schedule has come true.
 public struct Firing: Hashable, Sendable {
-    public static let version: UInt8 = 1
+    /// Version 2 has the same fields, and marks a running firing with `namesWork`.
+    public static let version: UInt8 = 2
     /// A longer output is not kept.
     public static let outputBytesMax = 1 << 10
     private static let textBytesMax = 1 << 10
@@ -119,9 +120,21 @@ public struct Firing: Hashable, Sendable {
     public var startedAt: Timestamp
     public var endedAt: Timestamp?
     public var outcome = Outcome.running
+    /// False for a firing that began before format version 3, so that it keeps its idempotency key.
+    public var namesWork = false
+
+    /// Distinguishes the firing from another one that gets its number after a restore.
+    public var workName: [UInt8]? {
+        guard namesWork else { return nil }
+        var writer = ByteWriter(capacity: 48)
+        writer.string(schedule)
+        writer.varint(due.rawValue)
+        writer.fixed(XXH64.hash(input))
+        return writer.bytes
+    }
 
     mutating func end(_ outcome: Outcome, at time: Timestamp) {
-        (self.outcome, endedAt, input) = (outcome, time, [])
+        (self.outcome, endedAt, input, namesWork) = (outcome, time, [], false)
         switch outcome {
         case .completed(let output?) where output.count > Self.outputBytesMax:
             self.outcome = .completed(output: nil)
@@ -133,7 +146,7 @@ public struct Firing: Hashable, Sendable {
 
     func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: input.count + 64)
-        writer.byte(Self.version)
+        writer.byte(namesWork ? 2 : 1)
         writer.varint(number)
         writer.string(schedule)
         writer.string(action)
@@ -157,7 +170,7 @@ public struct Firing: Hashable, Sendable {
     static func decode(_ bytes: [UInt8]) throws(WireError) -> Firing {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
-        guard version == Self.version else {
+        guard 1...Self.version ~= version else {
             throw .version(what: "schedule firing", found: UInt64(version), newest: UInt64(Self.version))
         }
         let number = try reader.varint().countable("a firing's number")
@@ -165,6 +178,7 @@ public struct Firing: Hashable, Sendable {
             number: number, schedule: try reader.string(), action: try reader.string(),
             input: try reader.blob(), due: Timestamp(rawValue: try reader.varint()),
             startedAt: Timestamp(rawValue: try reader.varint()))
+        firing.namesWork = version > 1
         firing.endedAt = try reader.optional { reader throws(WireError) in
             Timestamp(rawValue: try reader.varint())
         }

@@ -66,7 +66,9 @@ public struct ScheduleBook: Sendable {
     ///
     /// A schedule with an unchanged rule keeps its next time. A replaced schedule that was due still fires.
     /// - Parameter earlier: the schedules before `onWake`.
-    public mutating func keepTimes(of earlier: [[UInt8]: Schedule], at now: Timestamp) -> [Change] {
+    public mutating func keepTimes(
+        of earlier: [[UInt8]: Schedule], at now: Timestamp, namingWork: Bool = false
+    ) -> [Change] {
         var changes: [Change] = []
         for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
             guard var declared = schedules[Self.id(old.name)], declared != old else { continue }
@@ -74,7 +76,7 @@ public struct ScheduleBook: Sendable {
                 (declared.rule, declared.next) = (old.rule, old.next)
             } else if old.next <= now {
                 schedules[Self.id(old.name)] = old
-                changes += queueDueFirings(of: old.name, at: now)
+                changes += queueDueFirings(of: old.name, at: now, namingWork: namingWork)
             }
             schedules[Self.id(old.name)] = declared
             changes.append(.put(id: Self.id(old.name), declared.encoded()))
@@ -83,11 +85,11 @@ public struct ScheduleBook: Sendable {
     }
 
     /// Stores the due times of a schedule as firings that have not run yet.
-    private mutating func queueDueFirings(of name: String, at now: Timestamp) -> [Change] {
+    private mutating func queueDueFirings(of name: String, at now: Timestamp, namingWork: Bool) -> [Change] {
         var changes: [Change] = []
         for _ in 0..<Self.firingsMax {
             guard let schedule = schedules[Self.id(name)], schedule.next <= now else { break }
-            switch begin(schedule, at: now) {
+            switch begin(schedule, at: now, namingWork: namingWork) {
             case .pass(let passed): changes += passed
             case .fire(let firing, let advanced):
                 underWay.remove(firing.number)
@@ -130,7 +132,8 @@ public struct ScheduleBook: Sendable {
     }
 
     /// The first thing that is due; nil: nothing.
-    public mutating func next(at now: Timestamp) -> Due? {
+    /// - Parameter namingWork: the `namesWork` of a new firing.
+    public mutating func next(at now: Timestamp, namingWork: Bool = false) -> Due? {
         let due = schedules.values.filter { $0.next <= now && !isHeldUp($0) }
             .min { $0.isDue(before: $1) }
         if let open = firings.first(where: { $0.outcome == .running && !underWay.contains($0.number) }),
@@ -141,10 +144,10 @@ public struct ScheduleBook: Sendable {
             return .fire(open, [])
         }
         guard let schedule = due else { return nil }
-        return begin(schedule, at: now)
+        return begin(schedule, at: now, namingWork: namingWork)
     }
 
-    private mutating func begin(_ schedule: Schedule, at now: Timestamp) -> Due {
+    private mutating func begin(_ schedule: Schedule, at now: Timestamp, namingWork: Bool) -> Due {
         var (time, following) = (schedule.next, schedule.rule.next(after: schedule.next))
         if schedule.missed != .all, let second = following, second <= now {
             time = schedule.rule.last(through: now, from: schedule.next)
@@ -154,7 +157,7 @@ public struct ScheduleBook: Sendable {
         if schedule.missed == .none, now.since(time) > Self.lateness { return .pass(changes) }
         let firing = Firing(
             number: (firings.last?.number ?? 0) + 1, schedule: schedule.name, action: schedule.action,
-            input: schedule.input, due: time, startedAt: now)
+            input: schedule.input, due: time, startedAt: now, namesWork: namingWork)
         if schedule.overlap == .skip, isRunning(schedule.name) {
             changes += keep(firing, as: .skipped, at: now)
             return .pass(changes)

@@ -40,8 +40,8 @@ public enum RewindRefusal: Error, Hashable, Sendable, CustomStringConvertible {
             """
         case .undone(let step):
             """
-            step "\(step)" was rolled back, so the run cannot resume after it; rewind to that step or an \
-            earlier one
+            step "\(step)" was rolled back, or its rollback has begun, so the run cannot resume after it; \
+            rewind to that step or an earlier one
             """
         }
     }
@@ -141,18 +141,14 @@ extension WorkflowCore {
     }
 
     /// A step that stays in the history although it was undone, for a failure that the code has not caught.
+    /// An attempt of a compensation may have had its effect, even if it has failed or was interrupted.
     private func undoneStep(besides deleted: Set<UInt64>) -> HistoryPath? {
         for (index, item) in items.enumerated() {
             guard let entry = item.entry, !deleted.contains(entry.sequence),
-                case .rollback(let state, _, _, _) = entry.operation
+                case .rollback(_, let attempts, _, _) = entry.operation,
+                attempts > 0 || !entry.operation.isOpen, !isCaught(Int32(index), besides: deleted)
             else { continue }
-            switch state {
-            case .started, .retrying: continue
-            case .completed, .failed, .uncommitted:
-                if !isCaught(Int32(index), besides: deleted) {
-                    return HistoryPath(entry.path.components.dropLast())
-                }
-            }
+            return HistoryPath(entry.path.components.dropLast())
         }
         return nil
     }

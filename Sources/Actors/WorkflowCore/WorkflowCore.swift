@@ -434,15 +434,13 @@ public struct WorkflowCore: Sendable {
         free.append(index)
     }
 
-    /// Takes an operation for visited, with all that is recorded in it. Nobody waits there any more.
+    /// Marks an operation as visited, with all that is recorded in it. The response to a call is still
+    /// recorded, because a recovery or a rewind can resume the code that waits for it.
     private mutating func giveUp(_ index: Int32) {
         let operation = items[Int(index)].entry?.operation
         if !items[Int(index)].visited {
             items[Int(index)].visited = true
             if operation?.kind.isAskedFor ?? false { unvisitedEntries -= 1 }
-        }
-        if case .call(let sent, _, .waiting)? = operation {
-            waitingCalls[Call(partition: sent.partition, number: sent.number)] = nil
         }
         skip(index)
     }

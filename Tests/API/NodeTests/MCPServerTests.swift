@@ -129,6 +129,7 @@ struct MCPServerTests {
             (request("ping"), [("Origin", "http://a.example")], 403, "origin"),
             (call("unlisted_start_run", #""key":"a""#), [], 200, "unknown tool"),
             (call("tally_add", #""key":"a","amount":1"#), [], 200, "expected key, idempotencyKey, input"),
+            (call("tally_add", #""key":"a","input":1,"idempotencyKey":"\u0000a""#), [], 200, "without NUL"),
             (call("tally_add", #""input":1"#), [], 200, "key must be"),
             (call("errand_await_run", #""key":"a","waitSeconds":301"#), [], 200, "from 1 to 300"),
         ]

@@ -85,6 +85,43 @@ struct ChildLinkTests {
         #expect(seen == [#""mailed wait""#, "wait"])
     }
 
+    private func startWaitingChild(_ node: TrialNode<Family>) async throws {
+        try await node.create("parent", "p", input: #""wait""#)
+        try await node.until("both wait") {
+            guard !node.effects.names.isEmpty else { return false }
+            return try await node.settle("child", "c").status == "waiting"
+        }
+        try await node.until("the parent waits") { try await node.history("parent", "p").contains("result") }
+    }
+
+    @Test("W60: a parent does not cancel another actor that has its child's key")
+    func reusedKey() async throws {
+        let seen = try await Trial { Family($0) }.runWithoutCrashes { node -> String in
+            try await startWaitingChild(node)
+            _ = try await node.steer("parent", "p", .pause(reason: ""))
+            _ = try await node.perform("child", "c", .destroy)
+            try await node.create("child", "c", input: #""wait""#)
+            _ = try await node.steer("parent", "p", .cancel(undoing: false))
+            await node.host.settle()
+            try await node.send("child", "c", "go", "1")
+            return try await result(node, "child", "c")
+        }
+        #expect(seen == #""mailed wait""#)
+    }
+
+    @Test("W60: a restarted parent waits for the release of its parked child")
+    func parkedChildOfRestartedParent() async throws {
+        let seen = try await Trial { Family($0) }.runWithoutCrashes { node -> String in
+            try await startWaitingChild(node)
+            _ = try await node.steer("child", "c", .park(reason: ""))
+            _ = try await node.steer("parent", "p", .restart(input: Payload(#""bob""#)))
+            await node.host.settle()
+            _ = try await node.steer("child", "c", .release)
+            return try await result(node)
+        }
+        #expect(seen == #""mailed bob""#)
+    }
+
     @Test("W60: a cancellation reaches a child as soon as the call that starts it has been sent")
     func cancelledWhileStarting() async throws {
         let (seen, _) = try await Trial { Family($0) }.run { node -> String in

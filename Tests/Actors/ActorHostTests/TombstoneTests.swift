@@ -73,6 +73,20 @@ struct TombstoneTests {
         }
     }
 
+    @Test("A13: an asynchronous action that has committed a turn and failed does not run in a new actor")
+    func unfinishedActionAgain() async throws {
+        try await inAllWays(expecting: ["actor.destroyed", "actor.destroyed", "0"] as [String?], Self.idle) {
+            node in
+            let slow = ActorRequest.Operation.action("slow", input: Payload("13"))
+            #expect(try await node.refusal("lab", "a", slow, as: .key("slow")) == "user.unlucky")
+            _ = try await node.perform("lab", "a", .destroy)
+            let afterDestruction = try await node.refusal("lab", "a", slow, as: .key("slow"))
+            try await node.create()
+            let inNewActor = try await node.refusal("lab", "a", slow, as: .key("slow"))
+            return [afterDestruction, inNewActor, try await node.call("lab", "a", "count")]
+        }
+    }
+
     @Test("A13: a creation or a waiting request of a destroyed actor is repeated, and told that it is gone")
     func creationAgain() async throws {
         let gone: [String?] = Array(repeating: "actor.destroyed", count: 4)

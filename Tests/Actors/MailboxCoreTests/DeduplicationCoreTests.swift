@@ -207,7 +207,7 @@ struct DeduplicationCoreTests {
         }
     }
 
-    @Test("A13: a new actor takes over all of it, or the newest, and then refuses a session's older requests")
+    @Test("A13: a new actor takes over all of it, or the newest, and then rejects the older requests")
     func inheritance() throws {
         var core = DeduplicationCore()
         for sequence in UInt64(1)...10 {
@@ -229,13 +229,23 @@ struct DeduplicationCoreTests {
         table.perform(some.changes)
         for heir in [some.core, try table.restored()] {
             #expect(heir.check(.key("new")) == .known(.message(9)))
-            #expect(heir.check(.key("old")) == .new)
+            #expect(heir.check(.key("old")) == .known(.destroyed))
             for sequence in UInt64(1)...10 {
                 let kept = DeduplicationCore.Verdict.known(.reply([UInt8(sequence)]))
                 #expect(heir.check(Self.request(sequence)) == (sequence > 7 ? kept : .expired))
             }
             #expect(heir.check(Self.request(11)) == .new)
         }
+    }
+
+    @Test("A13: one large response does not keep a new actor from taking over older ones")
+    func inheritanceAfterALargeResponse() {
+        var core = DeduplicationCore()
+        _ = core.record(.key("small"), .reply([1]), at: 1)
+        _ = core.record(.key("large"), .reply([UInt8](repeating: 0, count: 200)), at: 2)
+        let heir = core.inheritance(bytesMax: 100) { $0 }.core
+        #expect(heir.check(.key("small")) == .known(.reply([1])))
+        #expect(heir.check(.key("large")) == .known(.destroyed))
     }
 
     @Test("A11: the stored turns of an action keep their bytes, and lie within the request's range")

@@ -62,6 +62,17 @@ struct MessageCodingTests {
         #expect(try ActorMessage.decode(bytes) == message)
     }
 
+    @Test func aCallWithAWorkHashHasVersionThree() throws {
+        var message = Self.message(.call(action: "a", input: [8, 9]))
+        message.workHash = 5
+        let head: [UInt8] = [3] + Self.head.dropFirst() + [2, 1, 0x61, 2, 8, 9, 5, 0, 0, 0, 0, 0, 0, 0]
+        for (trace, tail) in [(nil, [0]), ([6, 7], [1, 2, 6, 7])] as [([UInt8]?, [UInt8])] {
+            message.encodedTrace = trace
+            #expect(message.encoded() == head + tail)
+            #expect(try ActorMessage.decode(head + tail) == message)
+        }
+    }
+
     @Test("W60: batches") func batches() throws {
         let message = Self.message(.answer(to: 300, reply: [5]))
         let batch = MessageBatch(

@@ -84,13 +84,24 @@ struct RunSteeringTests {
         #expect(left.isEmpty)
     }
 
+    @Test("Children from before format version 3 stay apart from those with a link")
+    func linkedChildren() {
+        var run = RunCoreTests.run()
+        for child in ["a", "b", "starting"] { run.expect(child: child) }
+        for child in ["old", "a", "older", "b", "oldest"] { _ = run.adopt(child: child) }
+        for child in ["a", "older"] { run.forget(child: child) }
+        let children = run.takeChildren()
+        #expect(children.unlinked == ["old", "oldest"])
+        #expect(children.linked == ["b", "starting"])
+    }
+
     @Test func childrenAreKeptOnceAndUpToALimit() {
         var run = RunCoreTests.run()
         var taken: [Bool] = []
         for number in [0] + Array(0...RunCore.childrenMax) { taken.append(run.adopt(child: "\(number)")) }
         #expect(taken.firstIndex(of: false) == RunCore.childrenMax + 1)
         run.forget(child: "0")
-        let (first, second) = (run.takeChildren(), run.takeChildren())
+        let (first, second) = (run.takeChildren().unlinked, run.takeChildren().unlinked)
         #expect(first == (1..<RunCore.childrenMax).map { "\($0)" } && second.isEmpty)
     }
 }

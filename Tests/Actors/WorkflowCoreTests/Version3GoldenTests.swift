@@ -41,6 +41,15 @@ struct Version3GoldenTests {
         #expect(try RunRecord.decode(bytes) == run)
     }
 
+    @Test func runRecordWithLinkedChildren() throws {
+        var run = RunRecord(status: .running, since: 9, startedAt: 8)
+        (run.children, run.linkedChildCount) = (["a", "b"], 1)
+        let bytes = run.encoded()
+        #expect(bytes.first == 11 && bytes.last == 1)
+        #expect(try RunRecord.decode(bytes) == run)
+        #expect(throws: WireError.self) { try RunRecord.decode(bytes.dropLast() + [3]) }
+    }
+
     @Test func runRecord() throws {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
         run.inputDigest = InputDigest(rawValue: 5)

@@ -87,6 +87,7 @@ extension FuzzTarget {
     private static let linkedRun = {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
         (run.parent, run.startingChildren, run.inputDigest) = (parent, ["child/a"], InputDigest(rawValue: 5))
+        (run.children, run.linkedChildCount) = (["child/b", "child/c"], 1)
         run.pendingCommand = PendingCommand(.restart(input: [0x31]), after: [3, 4])
         run.links = RunLinks(parent: "order/a", callers: ["cart/b", "cart/c"])
         run.openOperations = [

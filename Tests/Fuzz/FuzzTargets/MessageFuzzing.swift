@@ -88,10 +88,12 @@ extension FuzzTarget {
             .call(action: "add", input: [0x31]), .answer(to: 1 << 40, reply: [1, 4]),
             .returned(queue: "q", body: [1], error: [2]),
         ]
-        return contents.map {
-            ActorMessage(
+        return contents.map { content in
+            var message = ActorMessage(
                 sender: ActorAddress(kind: kind, key: one), target: ActorAddress(kind: kind, key: other),
-                life: ActorID(rawValue: 300), content: $0)
+                life: ActorID(rawValue: 300), content: content)
+            if case .call = content { message.workHash = 7 }
+            return message
         }
     }()
 

@@ -32,12 +32,33 @@ private struct Ledger: DurableActor {
     }
 }
 
-private struct Books: Registry { let ledger = Ledger() }
+/// Its run ends with the first message.
+private struct Meter: DurableActor {
+    struct State: DurableState { var ticks = 0 }
+    struct Queues: Declarations { let stop = Queue<Int>() }
+    struct Actions: Declarations {
+        let tick = AsyncAction<NoInput, NoOutput> { (context, _) -> Void in
+            try await context.turn { $0.state.ticks += 1 }
+        }
+        let plan = Action<NoInput, NoOutput> { (turn, _) -> Void in turn.schedule(after: .zero) { $0.tick() }
+        }
+        let ticks = Query<Int> { $0.state.ticks }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        _ = try await workflow.next("stop", from: \.stop)
+    }
+}
+
+private struct Books: Registry {
+    let ledger = Ledger()
+    let meter = Meter()
+}
 
 @Suite("Restoring one actor", .timeLimit(.minutes(5)))
 final class ActorRestoreTests {
     private let place = NSTemporaryDirectory() + "apus-restore-\(UUID())"
-    private let address: ActorAddress
+    private var address: ActorAddress
     private var node: Node
 
     init() async throws {
@@ -215,14 +236,79 @@ final class ActorRestoreTests {
         var broken = image
         broken.head?.state = []
         await #expect(throws: OperatorFailure.self) { try await self.restore.apply(broken, from: "then") }
-        try await ask(.steer(Steering(.release)))
+        // A rejected image leaves the actor running, and no restore to undo.
         try await enter()
+        await #expect(throws: OperatorFailure.self) { try await self.restore.replacedImage() }
         try await ask(.steer(Steering(.park(reason: "wrong"))))
         #expect(try await restore.apply(image, from: "then"))
         _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
         try await ask(.steer(Steering(.release)))
         #expect(try await notes() == 2)
         try await node.stop()
+    }
+
+    @Test("A message whose effects a restore removes can be sent again under its deduplication key")
+    func deduplicationKeys() async throws {
+        func send(_ body: Int, to queue: String = "entries", key: String) async throws -> ActorReply {
+            try await ask(
+                .send(queue: queue, body: Payload("\(body)"), options: MessageOptions(deduplicationKey: key)))
+        }
+        let older = try await send(10, key: "older")
+        try await enter()
+        let image = try await backUp()
+        let lost = try await send(10, key: "lost")
+        try await enter()
+        let queued = try await send(1, to: "unread", key: "queued")
+        _ = try await restore.apply(image, from: "then")
+        #expect(try await send(10, key: "older") == older)
+        #expect(try await send(1, to: "unread", key: "queued") == queued)
+        #expect(try await send(10, key: "lost") != lost)
+        try await enter()
+        #expect(try await notes() == 4)
+        try await node.stop()
+    }
+
+    @Test func aDestroyedActorComesBackWithItsExemption() async throws {
+        try await enter()
+        try await ask(.steer(Steering(.keep)))
+        let image = try await backUp()
+        try await ask(.destroy)
+        _ = try await restore.apply(image, from: "then")
+        guard case .document(let description) = try await ask(.describe) else { return }
+        #expect(description.text.contains(#""kept":true"#))
+        try await node.stop()
+    }
+
+    @Test("A scheduled asynchronous action runs, although a reverted firing had its number")
+    func firings() async throws {
+        address = try #require(ActorAddress(path: "meter/a"))
+        func tick() async throws -> ActorReply {
+            try await ask(.action("plan", input: .null))
+            while case .document(let firings) = try await ask(.firings), !firings.text.contains("completed") {
+                await Task.yield()
+            }
+            return try await ask(.action("ticks", input: .null))
+        }
+        try await ask(.getOrCreate(input: nil))
+        let image = try await backUp()
+        #expect(try await tick() == .output(Payload("1")))
+        _ = try await restore.apply(image, from: "then")
+        #expect(try await tick() == .output(Payload("1")))
+        try await node.stop()
+    }
+
+    @Test func aRestoreToAnEndedRunEndsTheWaitsForIt() async throws {
+        address = try #require(ActorAddress(path: "meter/a"))
+        try await ask(.send(queue: "stop", body: Payload("1")))
+        let ended = try await ask(.awaitRun)
+        let image = try await backUp()
+        try await ask(.steer(Steering(.restart(input: nil))))
+        let (replies, reply) = AsyncStream<Result<ActorReply, ActorError>>.makeStream()
+        node.host.submit(ActorRequest(target: address, operation: .awaitRun)) { reply.yield($0) }
+        _ = try await restore.apply(image, from: "then")
+        // Stopping fails the requests that still wait.
+        try await node.stop()
+        #expect(try await replies.first { _ in true }?.get() == ended)
     }
 
     @Test func theFormatStays() async throws {

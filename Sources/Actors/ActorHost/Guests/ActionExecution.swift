@@ -20,10 +20,13 @@ final class ActionExecution: ActionDriver, ActionTask, Guest, @unchecked Sendabl
 
     init(_ action: RunningAction, input: [UInt8], of actor: LiveActor) {
         (self.action, self.actor) = (action, actor)
+        let work = action.requests[0].workName
         let own =
-            action.identity?.encoded
+            work ?? action.identity?.encoded
             ?? TurnOperation.itemID(action.number) + TurnOperation.itemID(action.deadline.rawValue)
-        let run = LiveActor.runName(actor.shard.store.identity, actor.address, actor.id)
+        // After a restore, the repeated work may create this actor with another identifier.
+        let id = work == nil ? actor.id : .partition
+        let run = LiveActor.runName(actor.shard.store.identity, actor.address, id)
         idempotencyKey = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))
         let instance = actor.instance
         let span = TraceSpan.start(

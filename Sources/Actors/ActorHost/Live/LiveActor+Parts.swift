@@ -91,8 +91,13 @@ extension LiveActor: QueueHost {
     }
 
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
-        guard !hasRunEnded else { return whenCommitted { request.reply(.failure(.runEnded)) } }
-        if let rejection = lifecycle.rejection { return refuseParked(request, rejection) }
+        guard !hasRunEnded else {
+            let pending = parts.queues.mailbox.holds(message) ? message : nil
+            return whenCommitted { request.reply(.failure(.runEnded.noting(pendingMessage: pending))) }
+        }
+        if let rejection = lifecycle.rejection {
+            return refuseParked(request, rejection.noting(pendingMessage: message))
+        }
         let deadline = timeoutMillis.map { (now + .milliseconds(Int64(clamping: $0))).rawValue }
         slot.queue.add(WaitQueue.Sender(request: request, message: message, timeout: deadline))
         // Even with a timeout of zero, the response waits until the message is durable.
@@ -121,7 +126,7 @@ extension LiveActor: ScheduleHost {
     }
 
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp,
+        _ request: ActorRequest, scheduledAt: Timestamp, workName: [UInt8]?,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void {
         // Used on the shard only, like the actor.
@@ -130,7 +135,7 @@ extension LiveActor: ScheduleHost {
         let work = ShardRequest(
             token: RequestToken(rawValue: 0), request: request, partition: partition, deadline: nil
         ) { [self] result in shard.executor.perform { self.whenFree { done(result) } } }
-        work.scheduledAt = scheduledAt
+        (work.scheduledAt, work.workName) = (scheduledAt, workName)
         work.begin(in: log)
         return { [self] in
             whenFree { if self.lifecycle.isActive { self.perform(work) } else { work.abandon() } }

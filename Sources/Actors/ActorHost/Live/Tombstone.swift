@@ -18,7 +18,7 @@ struct Tombstone {
     var address: ActorAddress
     var memory: DeduplicationCore
 
-    /// What a new actor takes over, at the most.
+    /// The size of the responses that a new actor takes over, at the most.
     static let inheritedBytesMax = 1 << 20
 
     /// When nothing of it is wanted any more, in partition time.
@@ -34,6 +34,7 @@ struct Tombstone {
         for item in try store.items(of: id, in: partition, space: .deduplication) {
             try memory.restore(id: item.id, value: item.body)
         }
+        memory.endUnanswered()
     }
 
     /// The answer to a request that the actor knows; nil: it is new.

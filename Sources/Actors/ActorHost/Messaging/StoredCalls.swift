@@ -13,10 +13,15 @@ import WorkflowCore
 /// A call is stored with the partition until it has a response, so it does not block its stream. A new owner
 /// repeats it as a client would, and committed turns do not run again (A13).
 final class StoredCalls {
+    static let timerID = ActorID(rawValue: .max - 22)
+    private static let retryMicros: UInt64 = 1_000_000
+
     private unowned let log: OwnedPartition
     private let shard: Shard
     /// The number of calls that wait for the release of each parked actor.
     private var suspended: [ActorAddress: Int] = [:]
+    /// Calls that have met a temporary error, and wait for the timer.
+    private var retries: [(message: ActorMessage, source: PartitionID, number: UInt64)] = []
 
     init(_ log: OwnedPartition) { (self.log, shard) = (log, log.shard) }
 
@@ -42,6 +47,7 @@ final class StoredCalls {
     /// Repeats the unfinished calls to one actor, or to all actors.
     func resume(to address: ActorAddress? = nil) {
         if let address { suspended[address] = nil } else { suspended = [:] }
+        retries.removeAll { address ?? $0.message.target == $0.message.target }
         do {
             for item in try shard.store.items(of: .partition, in: log.id, space: .call) {
                 let message = try ActorMessage.decode(item.body)
@@ -53,6 +59,13 @@ final class StoredCalls {
         } catch {
             shard.logger.error(
                 "cannot read the pending action calls of partition \(log.id.rawValue): \(error)")
+        }
+    }
+
+    func timerFired() {
+        for (message, source, number) in exchange(&retries, with: []) {
+            let place = MessagePlace(log: log, source: source, flow: .request, number: number)
+            shard.post { place.log.calls.perform(message, place) }
         }
     }
 
@@ -108,6 +121,7 @@ final class StoredCalls {
             place.log.shard.executor.perform { place.log.calls.end(message, place, result) }
         }
         (work.parent, work.sender) = (child?.parent, message.sender)
+        work.workName = message.workHash.map(TurnOperation.itemID)
         shard.handle(work)
         if case .getOrCreate = operation { shard.live.capacity.starts.noteCreation(in: log) }
     }
@@ -140,6 +154,12 @@ final class StoredCalls {
             return shard.upgradeWaitlist.add(until: version) {
                 if place.log.isServing { place.log.calls.perform(message, place) }
             }
+        }
+        if case .failure(let error) = result, error == .moved || error == .overloaded {
+            if retries.isEmpty {
+                log.timers.schedule(Self.timerID, at: shard.reading.wall.rawValue + Self.retryMicros)
+            }
+            return retries.append((message, place.source, place.number))
         }
         if case .call(let action, let input) = message.content, case .failure(let error) = result,
             case .steer(let steering) = ActorRequest.Operation(calling: action, input: Payload(input))

@@ -73,6 +73,25 @@ final class DeduplicationPart: ActorPart {
         return inherited.changes.map(TurnOperation.init)
     }
 
+    /// Deletes the keys of firings, and of messages whose effects a restore removes. Otherwise the same
+    /// firing numbers and redelivered messages would be taken for repetitions, and do nothing.
+    func forgetRestoredWork(isLost: (_ message: UInt64) -> Bool) -> [TurnOperation] {
+        let messages = core.forget { identity, entry in
+            guard case .message = identity else { return false }
+            switch entry.outcome {
+            case .message(let number): return isLost(number)
+            case .reply(let bytes):
+                guard case .success(.accepted(let number))? = try? ReplyRecord.decode(bytes) else {
+                    return false
+                }
+                return isLost(number)
+            case .destroyed, nil: return false
+            }
+        }
+        let firings = RequestIdentityID.key(RequestIdentityID.firingKeyPrefix).encoded
+        return (messages + [.deleteRange(from: firings, through: firings + [0xFF])]).map(TurnOperation.init)
+    }
+
     // MARK: Looking up requests
 
     /// Whether a message with this deduplication key was queued before.

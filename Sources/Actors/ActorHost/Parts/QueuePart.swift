@@ -364,3 +364,14 @@ extension TurnOperation {
         .put(.message, id: itemID(message.number), message.encoded())
     }
 }
+
+extension ActorError {
+    /// Tells a waiting sender that its message is stored, so that it does not send a second one.
+    func noting(pendingMessage number: UInt64?) -> ActorError {
+        guard let number else { return self }
+        var error = self
+        error.message += "; message \(number) is stored, and will be processed if the run continues"
+        error.metadata["pendingMessage"] = String(number)
+        return error
+    }
+}

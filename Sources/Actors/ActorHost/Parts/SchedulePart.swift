@@ -3,6 +3,7 @@ import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import Logging
+import MailboxCore
 import PartitionStore
 import ScheduleCore
 import Synchronization
@@ -16,7 +17,7 @@ protocol ScheduleHost: TurnHost {
     /// Opens a request of the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp,
+        _ request: ActorRequest, scheduledAt: Timestamp, workName: [UInt8]?,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void
 }
@@ -94,7 +95,9 @@ final class SchedulePart: ActorPart {
     func keepingDueTimes(_ host: any PartHost, _ perform: () -> RecordableTurn?) -> RecordableTurn? {
         let earlier = book.schedules
         guard var turn = perform() else { return nil }
-        if turn.hasSchedules { turn.operations += book.keepTimes(of: earlier, at: host.now).operations }
+        guard turn.hasSchedules else { return turn }
+        let changes = book.keepTimes(of: earlier, at: host.now, namingWork: host.admission.version >= .v3)
+        turn.operations += changes.operations
         return turn
     }
 
@@ -115,7 +118,9 @@ final class SchedulePart: ActorPart {
 
     /// Performs at most one due action, so that other work can run before the next one.
     func fireNext(at time: Timestamp, _ host: any ScheduleHost) {
-        guard !book.isEmpty, host.mayFireSchedules, let due = book.next(at: time) else { return }
+        guard !book.isEmpty, host.mayFireSchedules,
+            let due = book.next(at: time, namingWork: host.admission.version >= .v3)
+        else { return }
         host.touch()
         switch due {
         case .pass(let changes): host.record(changes.operations) {}
@@ -155,10 +160,12 @@ final class SchedulePart: ActorPart {
     /// Records the start of an asynchronous action, and performs it as a request with an idempotency key.
     /// After a crash, the action therefore continues after its completed turns (A13).
     private func begin(_ firing: Firing, _ advance: [TurnOperation], _ host: any ScheduleHost) {
+        let key = "\(RequestIdentityID.firingKeyPrefix)\(host.id.rawValue) \(firing.number)"
         let request = ActorRequest(
             target: host.address, operation: .action(firing.action, input: Payload(firing.input)),
-            identity: .key("\0firing \(host.id.rawValue) \(firing.number)"))
-        let perform = host.prepareOwnRequest(request, scheduledAt: firing.due) {
+            identity: .key(key))
+        let work = firing.workName.map { $0 + key.utf8 }
+        let perform = host.prepareOwnRequest(request, scheduledAt: firing.due, workName: work) {
             self.ended(firing, $0, host)
         }
         host.record(advance + book.started(firing).operations, perform)

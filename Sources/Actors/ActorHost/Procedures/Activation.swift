@@ -59,7 +59,7 @@ struct Activation: ActorProcedure {
         at time: Timestamp, replacing tombstone: Tombstone?, wake: WakeTime, _ content: () -> [TurnOperation]
     ) throws(ActorError) {
         let inherited = tombstone.map { parts.deduplication.inherit(from: $0) } ?? []
-        // Only the number of client sessions has no limit. Their entries come last, and may need more
+        // The sessions and the keys without responses have no limit. They come last, and may need more
         // records.
         var bytes = 0
         let fitting = inherited.prefix {

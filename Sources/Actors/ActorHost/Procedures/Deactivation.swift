@@ -135,7 +135,11 @@ struct Deactivation: ActorProcedure {
             actor.whenCommitted { request.reply(.failure(rejection)) }
         }
         parts.stop(with: rejection, actor)
-        actor.whenCommitted { actor.slot.queue.failSenders(rejection) }
+        actor.whenCommitted {
+            for sender in actor.slot.queue.takeSenders() where !log.calls.suspend(sender.request) {
+                sender.request.reply(.failure(rejection.noting(pendingMessage: sender.message)))
+            }
+        }
         if isByHand { run.close() } else { run.desert() }
         unloadWhenCommitted()
     }

@@ -69,6 +69,9 @@ struct ImageRestore: ActorProcedure {
         actor.lifecycle.blockCode(.parked(address, parking))
         if piece.isLast {
             actor.record(RunChange(operations: operations) + confirm("the actor was restored from \(source)"))
+            if case let record = run.record, record.status.hasEnded {
+                actor.whenCommitted { log.actors.runEnded(record, at: address) }
+            }
         } else {
             let outcome = SteeringOutcome(changed: true, detail: parking.reason)
             actor.record(operations) { request.reply(.success(.output(outcome.document))) }
@@ -87,14 +90,14 @@ struct ImageRestore: ActorProcedure {
         restored.life.origin = origin == actor.id.rawValue ? nil : origin
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
         let returned = run.record.status.hasEnded ? [] : run.returnTakenMessages()
+        let (last, queued) = (QueuePart.lastNumber(at: head.position), parts.queues.mailbox.numbers)
+        actor.recordInBatches(parts.deduplication.forgetRestoredWork { $0 > last && !queued.contains($0) })
         run.replaceRecord(by: restored)
         parts.streams.runReplaced(actor)
-        let deletions = ActorImage.spaces.map { space -> TurnOperation in
-            let last =
-                space == .message
-                ? TurnOperation.itemID(QueuePart.lastNumber(at: head.position))
-                : [UInt8](repeating: 0xFF, count: 32)
-            return .deleteRange(space, from: [], through: last)
+        // A restore can add the exemption from retention, but never removes it.
+        let deletions = ActorImage.spaces.filter { $0 != .retention }.map { space -> TurnOperation in
+            let end = space == .message ? TurnOperation.itemID(last) : [UInt8](repeating: 0xFF, count: 32)
+            return .deleteRange(space, from: [], through: end)
         }
         // The actor derives its attributes from the restored state when it is released.
         let attributes = actor.admission.version >= .v3 ? [AttributePart.operation(nil)] : []
@@ -133,6 +136,7 @@ extension ActorImage.Item {
         case .message: fits = try id == TurnOperation.itemID(QueuedMessage.decode(body).number)
         case .page where id == PageItems.countID: fits = try PageItems.count(body) < .max
         case .page: fits = try TurnOperation.itemNumber(id) < UInt32.max && body.count == PageDelta.pageBytes
+        case .retention: fits = id == ActorImage.keptID
         case .actionTurn:
             _ = try ActionTurn.decode(body)
             return

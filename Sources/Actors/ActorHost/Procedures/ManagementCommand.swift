@@ -57,7 +57,7 @@ struct ManagementCommand {
         case .pause: return try commands.pause()
         case .resume: return try commands.resume()
         case .rewind(let step, let isPreview): return try commands.rewind(to: step, isPreview: isPreview)
-        case .restart(let input): return try commands.restart(input: input?.bytes)
+        case .restart(let input): if !waitsForRelease() { return try commands.restart(input: input?.bytes) }
         case .recover: return try recover(commands)
         case .retryNow: return try commands.retryNow()
         case .cancelMessage(let number, let queue):
@@ -69,11 +69,7 @@ struct ManagementCommand {
             if let parent = request.parent, parent.actor != actor.run.record.parent?.actor {
                 return "the run was not started by \(steering.by)"
             }
-            guard request.isKeptCall, let parking, !actor.hasRunEnded else {
-                return try commands.cancel(undoing: undoing)
-            }
-            // Another run cannot repeat its cancellation, so the call waits until the actor is released.
-            actor.refuseParked(request, .parked(actor.address, parking))
+            if actor.hasRunEnded || !waitsForRelease() { return try commands.cancel(undoing: undoing) }
         case .park: return park()
         case .release: return try release()
         case .keep: return try setKept(true)
@@ -88,6 +84,13 @@ struct ManagementCommand {
             actor.arm()
         }
         return nil
+    }
+
+    /// Makes another run's command wait while the actor is parked, because that run cannot repeat it.
+    private func waitsForRelease() -> Bool {
+        guard request.isKeptCall, let parking else { return false }
+        actor.refuseParked(request, .parked(actor.address, parking))
+        return true
     }
 
     /// Adds the command to the run's record, and prepares the response.

@@ -1,4 +1,5 @@
 import ByteCoding
+import PartitionStore
 
 /// The encodings of the item space `.retention`.
 ///
@@ -10,7 +11,7 @@ package enum RetentionItem {
     /// An upper bound of the time of the actor's last use.
     static let lastUseID: [UInt8] = [1]
     /// Present if the actor is exempt from its kind's policy. The value is the time of the exemption.
-    static let keptID: [UInt8] = [2]
+    static let keptID: [UInt8] = ActorImage.keptID
 
     /// - Parameter time: microseconds since 1970.
     package static func encode(_ time: UInt64) -> [UInt8] {

@@ -59,8 +59,9 @@ struct ChildRuns {
     /// Returns the operations that cancel the children which end with this run.
     func cancelAll() -> [TurnOperation] {
         let steering = Steering(.cancel(undoing: true), by: run.host.address.description)
-        var calls = run.state.core.takeChildren().map { ($0, steering.action, steering.document.bytes) }
-        calls += run.state.core.takeStartingChildren().map {
+        let children = run.state.core.takeChildren()
+        var calls = children.unlinked.map { ($0, steering.action, steering.document.bytes) }
+        calls += children.linked.map {
             ($0, ChildCall.action, ChildCall(.cancel, from: link("", in: .root)).encoded())
         }
         return calls.compactMap { child, action, input in
@@ -75,10 +76,9 @@ struct ChildRuns {
     private func link(_ name: String, in scope: WorkflowCore.Node) -> ParentLink {
         var actor = RunLife()
         actor.origin = run.state.core.record.life.origin
-        let digest = run.state.core.history.inputDigest(in: run.state.core.history.branch(of: scope))
         return ParentLink(
             actor: run.host.runName(actor),
-            run: digest.qualifying(run.state.core.record.life.stepName(run.state.execution.name, nil)),
+            run: run.executionName(in: scope),
             path: HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
     }
 

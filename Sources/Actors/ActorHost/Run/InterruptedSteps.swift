@@ -1,14 +1,19 @@
 import WorkflowCore
 
-/// The steps of a run that began and did not end, outside of branches that ended earlier.
+/// The steps and compensations of a run that began and did not end, outside of branches that ended earlier.
 struct InterruptedSteps {
     private(set) var entries: [HistoryEntry]
 
     init(in history: [HistoryEntry]) {
         let ended = ActorDescription.cancelledBranches(history)
         entries = history.filter { entry in
-            guard case .step(_, let attempts, _, _) = entry.operation else { return false }
-            return attempts > 0 && entry.operation.isOpen && !ActorDescription.isInside(entry, of: ended)
+            switch entry.operation {
+            case .step(_, let attempts, _, _):
+                attempts > 0 && entry.operation.isOpen && !ActorDescription.isInside(entry, of: ended)
+            // The compensation of a step in an ended branch can still run.
+            case .rollback(_, let attempts, _, _): attempts > 0 && entry.operation.isOpen
+            default: false
+            }
         }
     }
 

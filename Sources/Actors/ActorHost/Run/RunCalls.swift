@@ -57,7 +57,12 @@ struct RunCalls {
                 throw run.stall(error.stallReason, cause: error)
             }
             let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)
-            let message = run.host.message(content, to: outgoing.target, in: run.traces.trace(at: node))
+            var message = run.host.message(content, to: outgoing.target, in: run.traces.trace(at: node))
+            if run.host.formatVersion >= .v3, !needsRun, outgoing.action != ChildCall.action {
+                message.workHash = StableNames.seed(
+                    run: run.executionName(in: scope), path: run.state.core.history.path(of: node),
+                    count: XXH64.hash(outgoing.input))
+            }
             post(message, at: node, call) { sent, operation in
                 let deadline = within.map { (run.now + $0).rawValue }
                 run.host.record([operation, run.entry(.call(sent, deadline: deadline, .waiting), at: node)])
@@ -94,12 +99,13 @@ struct RunCalls {
             RunWaits.Wait(call: call, due: timeOut, answered: { call.resume(.success($0)) }))
     }
 
-    /// Records the response to a call, even if the replay has not reached the call yet.
+    /// Records the response to a call, even if the replay has not reached the call yet, or the run has ended.
     /// - Parameter note: returns an operation for the same record.
-    /// - Returns: false if the run no longer waits for the response. Nothing is recorded then.
+    /// - Returns: false if the history has no such call without a response. Nothing is recorded then.
     func takeAnswer(
         to number: UInt64, from source: PartitionID, _ reply: [UInt8], _ note: () -> TurnOperation
-    ) -> Bool {
+    ) throws -> Bool {
+        if run.state.core.record.status.hasEnded { try run.execution.loadHistory() }
         guard let call = run.state.core.history.waitingCall(partition: source.rawValue, number: number),
             case .call(let sent, let deadline, _) = call.operation
         else { return false }

@@ -159,6 +159,8 @@ final class Shard: @unchecked Sendable {
                     log.claims.timerFired()
                 } else if key.actor == StepClaims.auditTimerID {
                     log.claims.auditTimerFired()
+                } else if key.actor == StoredCalls.timerID {
+                    log.calls.timerFired()
                 } else {
                     log.actors.wake(key.actor)
                 }

@@ -25,6 +25,9 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var parent: ParentLink?
     /// The actor whose stored call this request performs.
     var sender: ActorAddress?
+    /// Names the work of a stored call or a firing in the action's idempotency key. Their identities are
+    /// counters, which a restore sets back.
+    var workName: [UInt8]?
 
     init(
         token: RequestToken, request: ActorRequest, partition: PartitionID, deadline: UInt64?,

@@ -3,8 +3,9 @@ import ByteCoding
 
 /// A message of one actor to another, or the answer to one (W60).
 public struct ActorMessage: Hashable, Sendable {
-    /// Version 2 appends the trace context, and is written only if there is one.
-    public static let version: UInt8 = 2
+    /// Version 2 appends the trace context, and version 3 the work hash. A message is written in the oldest
+    /// version that can hold it.
+    public static let version: UInt8 = 3
     /// The most bytes of a body, an input or an output.
     public static let payloadBytesMax = 1 << 20
 
@@ -26,6 +27,9 @@ public struct ActorMessage: Hashable, Sendable {
     public var content: Content
     /// The encoded `TraceContext` of the operation that sent it.
     public var encodedTrace: [UInt8]?
+    /// Identifies the calling operation of a run and its input. Unlike the message's number, it is the same
+    /// when a restored run repeats the call, and differs for other work.
+    public var workHash: UInt64?
 
     public init(sender: ActorAddress, target: ActorAddress, life: ActorID, content: Content) {
         self.sender = sender
@@ -56,7 +60,7 @@ public struct ActorMessage: Hashable, Sendable {
 
     public func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: byteCount)
-        writer.byte(encodedTrace == nil ? 1 : 2)
+        writer.byte(workHash != nil ? 3 : encodedTrace != nil ? 2 : 1)
         writer.address(sender)
         writer.address(target)
         writer.varint(life.rawValue)
@@ -82,7 +86,12 @@ public struct ActorMessage: Hashable, Sendable {
             writer.blob(body)
             writer.blob(error)
         }
-        if let encodedTrace { writer.blob(encodedTrace) }
+        if let workHash {
+            writer.fixed(workHash)
+            writer.optional(encodedTrace) { $0.blob($1) }
+        } else if let encodedTrace {
+            writer.blob(encodedTrace)
+        }
         return writer.bytes
     }
 
@@ -119,7 +128,12 @@ public struct ActorMessage: Hashable, Sendable {
         case let tag: throw .unknown(what: "message content", value: UInt64(tag))
         }
         var message = ActorMessage(sender: sender, target: target, life: life, content: content)
-        if version > 1 { message.encodedTrace = try reader.blob() }
+        if version > 2 {
+            message.workHash = try reader.fixed(UInt64.self)
+            message.encodedTrace = try reader.optional { reader throws(WireError) in try reader.blob() }
+        } else if version > 1 {
+            message.encodedTrace = try reader.blob()
+        }
         try reader.finish()
         return message
     }

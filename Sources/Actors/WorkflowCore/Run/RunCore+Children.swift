@@ -21,12 +21,16 @@ extension RunCore {
     /// - Returns: false if there are too many.
     public mutating func adopt(child: String) -> Bool {
         guard hasRoom(for: child) else { return false }
+        let isLinked = record.startingChildren.contains(child)
         stopExpecting(child: child)
         guard !record.children.contains(child) else { return true }
-        record.children.append(child)
+        record.children.insert(child, at: isLinked ? record.children.count : unlinkedChildCount)
+        if isLinked { record.linkedChildCount += 1 }
         isChanged = true
         return true
     }
+
+    private var unlinkedChildCount: Int { record.children.count - record.linkedChildCount }
 
     /// Whether the run can register a child without exceeding `childrenMax`.
     public func hasRoom(for child: String) -> Bool {
@@ -38,15 +42,19 @@ extension RunCore {
     public mutating func forget(child: String) {
         stopExpecting(child: child)
         guard let place = record.children.firstIndex(of: child) else { return }
+        if place >= unlinkedChildCount { record.linkedChildCount -= 1 }
         record.children.remove(at: place)
         isChanged = true
     }
 
-    /// The children that are to be cancelled because the run has ended.
-    public mutating func takeChildren() -> [String] { exchange(&record.children, with: []) }
-
-    /// The actors that are to be cancelled if this run turns out to have started them.
-    public mutating func takeStartingChildren() -> [String] { exchange(&record.startingChildren, with: []) }
+    /// Removes the actors that are to be cancelled because the run has ended.
+    /// - Returns: `linked` are cancelled only if their link names this run, because another actor can have
+    ///   the same key.
+    public mutating func takeChildren() -> (unlinked: [String], linked: [String]) {
+        let (count, children) = (unlinkedChildCount, exchange(&record.children, with: []))
+        record.linkedChildCount = 0
+        return (Array(children[..<count]), children[count...] + exchange(&record.startingChildren, with: []))
+    }
 
     /// Records which operation of another run started this one.
     /// - Parameter isNew: the operation creates the actor, and so it names the run. The child then keeps its

@@ -26,7 +26,7 @@ public enum RunStatus: UInt8, Sendable, CaseIterable {
 /// What is stored of a run as a whole, beside its history.
 public struct RunRecord: Hashable, Sendable {
     /// The newest version. A record is written in the oldest version that can hold it.
-    public static let version: UInt8 = 10
+    public static let version: UInt8 = 11
     public static let outputBytesMax = 256 << 10
 
     public var status: RunStatus
@@ -52,6 +52,8 @@ public struct RunRecord: Hashable, Sendable {
     public var output: [UInt8]?
     /// The actors whose runs are to end with this one.
     public var children: [String] = []
+    /// How many of the last `children` store a link to this run. The others predate format version 3.
+    public var linkedChildCount = 0
     /// Actors that the run has asked to start as such children. Each may turn out to exist already.
     public var startingChildren: [String] = []
     private static let childrenMax = 10_000
@@ -97,6 +99,7 @@ public struct RunRecord: Hashable, Sendable {
         if !openOperations.isEmpty { version = 8 }
         if !links.isEmpty { version = 9 }
         if !diagnosis.isEmpty { version = 10 }
+        if linkedChildCount > 0 { version = 11 }
         var writer = ByteWriter(capacity: 48)
         writer.byte(version)
         writer.byte(status.rawValue)
@@ -131,6 +134,7 @@ public struct RunRecord: Hashable, Sendable {
         for operation in openOperations { operation.write(to: &writer) }
         if version > 8 { links.write(to: &writer) }
         if version > 9 { diagnosis.write(to: &writer) }
+        if version > 10 { writer.varint(linkedChildCount) }
         return writer.bytes
     }
 
@@ -181,6 +185,12 @@ public struct RunRecord: Hashable, Sendable {
         if version > 7 { record.openOperations = try ActiveOperation.readAll(&reader) }
         if version > 8 { record.links = try RunLinks(from: &reader) }
         if version > 9 { record.diagnosis = try RunDiagnosis(from: &reader) }
+        if version > 10 {
+            guard let count = Int(exactly: try reader.varint()), count <= children.count else {
+                throw .invalid("a run has more linked children than children")
+            }
+            record.linkedChildCount = count
+        }
         try reader.finish()
         return record
     }

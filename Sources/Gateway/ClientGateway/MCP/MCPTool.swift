@@ -138,9 +138,10 @@ package struct MCPTool: Sendable {
             }
         var request = ActorRequest(target: try address(members["key"]), operation: chosen)
         if let identity = members["idempotencyKey"] {
-            guard let text = identity.string, 1...255 ~= text.utf8.count else {
+            guard let text = identity.string, 1...255 ~= text.utf8.count, !text.utf8.contains(0) else {
                 throw .validation(
-                    "idempotencyKey must be a string of 1 to 255 bytes", field: "idempotencyKey")
+                    "idempotencyKey must be a string of 1 to 255 bytes without NUL characters",
+                    field: "idempotencyKey")
             }
             request.identity = .key(text)
         }

@@ -28,7 +28,9 @@ package struct ActorImage: Hashable, Sendable {
     }
 
     /// Messages stand last because a parked actor still gets some: the places of all other items stay.
-    package static let spaces: [ItemSpace] = [.page, .history, .actionTurn, .schedule, .message]
+    package static let spaces: [ItemSpace] = [.page, .history, .actionTurn, .schedule, .retention, .message]
+    /// The only item of `.retention` in an image: the actor's exemption from its kind's policy.
+    package static let keptID: [UInt8] = [2]
     private static let version: UInt8 = 1
     private static let pieceBytes = 1 << 20
 
@@ -47,7 +49,10 @@ package struct ActorImage: Hashable, Sendable {
         head = Head(
             id: actor.id, position: position, state: actor.state ?? [], run: actor.run ?? [],
             input: actor.input ?? [])
-        for space in Self.spaces { items += try read(space).map { Item(space, id: $0.id, body: $0.body) } }
+        for space in Self.spaces {
+            items += try read(space).filter { space != .retention || $0.id == Self.keptID }
+                .map { Item(space, id: $0.id, body: $0.body) }
+        }
     }
 
     /// Reads an actor from the tables of a backup.

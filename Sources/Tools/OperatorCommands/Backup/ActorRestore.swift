@@ -89,12 +89,21 @@ struct ActorRestore {
         _ image: ActorImage, from source: String, isUndo: Bool = false
     ) async throws(OperatorFailure) -> Bool {
         let (pieces, replaced) = (try Self.pieces(of: image), try await replaced())
-        let staysParked = try await parkAndKeep(in: replaced, isUndo: isUndo)
+        let (staysParked, isNew) = try await parkAndKeep(in: replaced, isUndo: isUndo)
         if image.head == nil {
             _ = try await node.send(.DELETE, address.requestPath)
         } else {
-            for piece in pieces {
-                _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
+            for (number, piece) in pieces.enumerated() {
+                do {
+                    _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
+                } catch {
+                    // If the node rejects the head, nothing has been replaced.
+                    if number == 0, isNew, case .refused(let refusal) = error, refusal.is(.notRestorable) {
+                        if !staysParked { _ = try? await steer(.release) }
+                        try await replaced.discardLast()
+                    }
+                    throw error
+                }
             }
             if !staysParked { _ = try await steer(.release) }
         }
@@ -115,21 +124,22 @@ struct ActorRestore {
     }
 
     /// Stops the actor, and writes down what it is.
-    /// - Returns: whether it was parked for another reason.
-    private func parkAndKeep(in replaced: ReplacedImages, isUndo: Bool) async throws(OperatorFailure) -> Bool
-    {
+    /// - Returns: whether it was parked for another reason, and false if this continues an earlier restore.
+    private func parkAndKeep(
+        in replaced: ReplacedImages, isUndo: Bool
+    ) async throws(OperatorFailure) -> (staysParked: Bool, isNew: Bool) {
         let parked: Outcome
         do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
             guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
             try await replaced.keep(ActorImage(), isUndo: isUndo, staysParked: false)
-            return false
+            return (false, true)
         }
         // A marker may be from long ago, if somebody has released the actor by hand.
         let isOwn = [Self.parkingReason, Steering.halfRestored, Steering.restored].contains {
             parked.detail.contains($0)
         }
         if !parked.changed, isOwn, let unfinished = try await replaced.unfinished() {
-            return unfinished.staysParked
+            return (unfinished.staysParked, false)
         }
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
         do throws(OperatorFailure) {
@@ -139,11 +149,11 @@ struct ActorRestore {
             try await replaced.keep(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
             // A restore from another folder was cut off, and has kept the actor there.
-            if case .refused(let refusal) = error, refusal.is(.halfRestored) { return false }
+            if case .refused(let refusal) = error, refusal.is(.halfRestored) { return (false, false) }
             if parked.changed { _ = try? await steer(.release) }
             throw error
         }
-        return staysParked
+        return (staysParked, true)
     }
 
     private struct Outcome: Decodable {
@@ -179,11 +189,11 @@ extension ActorImage {
         if run?.status.hasEnded != true {
             lines.append(
                 """
-                the run will continue from this point: later steps and messages to other actors will \
-                be repeated
+                the run will continue from this point: later steps, calls and messages to other actors \
+                will be repeated
                 """)
             lines.append(
-                "they keep their idempotency keys until the run takes a different message")
+                "steps and calls keep their idempotency keys until the run takes a different message")
         }
         lines += [
             run?.status.hasEnded == true

@@ -59,5 +59,11 @@ struct ReplacedImages {
         }
     }
 
+    /// Reverts `keep` for a restore that has changed nothing, so that `--undo` still means the one before.
+    func discardLast() async throws(OperatorFailure) {
+        try await finish()
+        try await store.delete(file(await count()))
+    }
+
     func finish() async throws(OperatorFailure) { try await store.delete(marker) }
 }

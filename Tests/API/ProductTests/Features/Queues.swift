@@ -24,8 +24,8 @@ struct Queues: Feature {
     private var repeatable: Set<Int> = []
     private var sent: Set<Int> = []
     private var mayHaveEnded = false
-    /// The deduplication keys in use; nil after a destroy or an actor restore, which may forget them.
-    private var usedKeys: Set<Int>? = []
+    /// The message of each deduplication key in use; nil after a destroy, which may forget them.
+    private var usedKeys: [Int: Int]? = [:]
 
     static var targets: [String] { ActorKeys.workers }
 
@@ -46,17 +46,17 @@ struct Queues: Feature {
         case .sendDelayed(_, let seconds):
             options = #","delayMs":\#(seconds * 1_000)"#
             due += UInt64(seconds) * 1_000_000
-        case .sendDeduplicated(_, let key):
+        case .sendDeduplicated(let id, let key):
             guard usedKeys != nil, !actor.hasEnded, !actor.isParked else { return }
             options = #","dedupKey":"\#(IdempotencyKeys.keys[key])""#
-            if usedKeys?.insert(key).inserted == false {
+            if !use(key, for: id) {
                 try await actor.enqueue("jobs", Call(Self.self, operation).json, options: options)
                 return
             }
         case .sendByWebhook(let id, let event):
             guard usedKeys != nil, !actor.hasEnded, !actor.isParked else { return }
             try await Self.postEvent(event, Call(Self.self, operation), to: actor)
-            guard usedKeys?.insert(-1 - event).inserted == true else { return }
+            guard use(-1 - event, for: id) else { return }
             sent.insert(id)
             required[id] = due
             return
@@ -75,6 +75,13 @@ struct Queues: Feature {
         sent.insert(operation.id)
         // A parked actor hides whether its run has ended.
         if !actor.isParked || !mayHaveEnded { required[operation.id] = due }
+    }
+
+    /// - Returns: false if an earlier message has the key.
+    private mutating func use(_ key: Int, for id: Int) -> Bool {
+        guard usedKeys?[key] == nil else { return false }
+        usedKeys?[key] = id
+        return true
     }
 
     private static func postEvent(_ event: Int, _ call: Call, to actor: TestActor) async throws {
@@ -124,7 +131,10 @@ struct Queues: Feature {
         let processed = actor.list(Self.name)
         let unprocessed = required.filter { !processed.contains($0.key) && !backup.sent.contains($0.key) }
         required = backup.required.merging(backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
-        (mayHaveEnded, usedKeys) = (backup.mayHaveEnded, nil)
+        // A message whose effects are reverted can be sent again under its key.
+        let kept = usedKeys?.filter { backup.sent.contains($1) || unprocessed[$1] != nil }
+        usedKeys = mayHaveEnded || backup.mayHaveEnded || !repeatable.isEmpty ? nil : kept
+        mayHaveEnded = backup.mayHaveEnded
         repeatable.formUnion(backup.repeatable)
         sent.formUnion(backup.sent)
     }

@@ -34,6 +34,10 @@ struct StepLimits: Feature {
 
     private static func limitKey(of actor: String) -> String { "service/\(actor)" }
 
+    private static func runningAttempts(of actor: TestActor) -> Int {
+        actor.effects.count { $0.element.step == limitKey(of: actor.key) && $0.element.outcome == .inFlight }
+    }
+
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         isUsed = true
         let key = Self.limitKey(of: actor.key)
@@ -43,7 +47,9 @@ struct StepLimits: Feature {
             try await actor.enqueue("jobs", Call(Self.self, operation).json)
             return
         case .service(let mode): return actor.deployment.services.set(mode, for: key)
-        case .override(let count):
+        case .override(var count):
+            // An attempt that a crash interrupts needs a slot again, which the reference run does not.
+            if Self.runningAttempts(of: actor) > 0 { count = max(1, count) }
             response = try await actor.world.send(.POST, "/limits/\(key)", #"{"concurrency":\#(count)}"#)
         case .reset: response = try await actor.world.send(.DELETE, "/limits/\(key)")
         }
@@ -56,7 +62,7 @@ struct StepLimits: Feature {
         let limit = try await actor.world.get("/limits").body["limits"]?.array?.first {
             $0["key"]?.string == key
         }
-        let running = actor.effects.count { $0.element.step == key && $0.element.outcome == .inFlight }
+        let running = Self.runningAttempts(of: actor)
         let (used, waiting) = (limit?["used"]?.integer ?? 0, limit?["waiting"]?.integer ?? 0)
         let detail = "\(running) attempts run; \(limit ?? .null); \(actor.runSummary)"
         try verify(used == running, "used slots equal running holders", detail)

@@ -169,7 +169,7 @@ extension FakeHost: ActionHost, ScheduleHost {
     }
 
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp,
+        _ request: ActorRequest, scheduledAt: Timestamp, workName: [UInt8]?,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void {
         { self.ownRequests.append((request, done)) }

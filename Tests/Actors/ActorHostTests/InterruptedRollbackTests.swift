@@ -1,0 +1,51 @@
+import ActorHost
+import Apus
+import ClientProtocol
+import Testing
+import WorkflowTrials
+
+@Suite("Commands during a compensation")
+struct InterruptedRollbackTests {
+    private static let order: LabActor.Script = { workflow, log in
+        try await workflow.step("reserve") {
+            log.note("reserve")
+        } rollback: {
+            log.note("release")
+            if log.entries.count == 2 { try await Task.sleep(for: .seconds(1_000)) }
+        }
+        try await workflow.step("charge") {}
+        _ = try await workflow.next("approval", from: \.jobs)
+    }
+
+    private func duringRelease(
+        _ body: @Sendable (TrialNode<Lab>) async throws -> String
+    ) async throws -> String {
+        try await live(Self.order) { node in
+            try await node.create()
+            #expect(try await node.end() == "waiting")
+            _ = try await node.steer("lab", "a", .cancel(undoing: true))
+            try await node.until("the release") { node.effects.names.contains("release") }
+            return try await body(node)
+        }
+    }
+
+    @Test("W81: a run cannot be rewound to a point after a step whose compensation has begun")
+    func rewind() async throws {
+        let outcomes = try await duringRelease { node in
+            try await node.steer("lab", "a", .rewind(step: "charge", isPreview: false)) + " "
+                + node.steer("lab", "a", .rewind(step: "reserve", isPreview: false))
+        }
+        #expect(outcomes == "actor.not_recoverable done")
+    }
+
+    @Test("W81: a restart lists the compensation that it interrupts, with its key")
+    func restart() async throws {
+        let listsKey = try await duringRelease { node in
+            let key = try #require(node.effects.entries.last?.idempotencyKey)
+            let reply = try await node.perform("lab", "a", .steer(Steering(.restart(input: nil))))
+            guard case .output(let output) = reply else { return "" }
+            return "\(output.text.contains("outcome unknown") && output.text.contains(key))"
+        }
+        #expect(listsKey == "true")
+    }
+}
