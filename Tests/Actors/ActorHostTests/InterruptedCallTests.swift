@@ -1,11 +1,12 @@
 import ActorHost
 import Apus
 import ClientProtocol
+import TestAids
 import Testing
 import WorkflowTrials
 
 /// A call between runs gets its real outcome, whatever happens to either side while it waits.
-@Suite("Calls that are interrupted")
+@Suite("Calls that are interrupted", .timeLimit(.minutes(5)))
 struct InterruptedCallTests {
     struct Buyer: DurableActor {
         typealias Input = String
@@ -138,6 +139,20 @@ struct InterruptedCallTests {
             return try await outcome(node)
         }
         #expect(seen == "-1")
+    }
+
+    @Test("A graceful stop ends the requests that wait for a hibernated actor")
+    func stop() async throws {
+        let node = try HeldHost(idle: .seconds(1)) { workflow, _ in
+            _ = try await workflow.next("never", from: \.jobs)
+        }
+        try node.submit("sender", .request(queue: "asks", body: Payload(#""x""#), timeoutMillis: nil))
+        try node.submit("run", .awaitRun)
+        await node.settle()
+        node.clock.advance(by: .seconds(2))
+        await node.settle()
+        try await node.host.stop()
+        #expect(node.arrivals.all == ["sender: node.stopping", "run: node.stopping"])
     }
 
     @Test("A waiting sender learns that its message stays queued", arguments: [true, false])

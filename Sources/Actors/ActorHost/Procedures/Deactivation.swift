@@ -135,13 +135,19 @@ struct Deactivation: ActorProcedure {
             actor.whenCommitted { request.reply(.failure(rejection)) }
         }
         parts.stop(with: rejection, actor)
+        rejectSenders(rejection)
+        if isByHand { run.close() } else { run.desert() }
+        unloadWhenCommitted()
+    }
+
+    /// Fails the clients that wait for replies of a parked actor. Calls of other runs wait for the release.
+    func rejectSenders(_ rejection: ActorError) {
         actor.whenCommitted {
-            for sender in actor.slot.queue.takeSenders() where !log.calls.suspend(sender.request) {
+            for sender in actor.slot.queue.takeSenders() {
+                if log.calls.suspend(sender.request) { continue }
                 sender.request.reply(.failure(rejection.noting(pendingMessage: sender.message)))
             }
         }
-        if isByHand { run.close() } else { run.desert() }
-        unloadWhenCommitted()
     }
 
     /// The epoch is over. The next owner continues from the last committed record.

@@ -149,6 +149,7 @@ struct ManagementCommand {
             actor.lifecycle.outlastCommand()
             actor.run.park(parking)
             actor.record(confirmation)
+            actor.deactivation.rejectSenders(.parked(actor.address, parking))
         } else {
             actor.deactivation.park(parking, recording: confirmation)
         }

@@ -60,12 +60,8 @@ struct RunEventHandler {
             shard.counters.runsEnded += 1
             if record.status == .failed { shard.counters.runsFailed += 1 }
             if record.status == .cancelled { shard.counters.runsCancelled += 1 }
-            let senders = actor.slot.queue.takeSenders()
-            let queued = senders.isEmpty ? [] : actor.parts.queues.mailbox.numbers
-            for sender in senders {
-                let pending = queued.contains(sender.message) ? sender.message : nil
-                sender.request.reply(.failure(.runEnded.noting(pendingMessage: pending)))
-            }
+            guard actor.slot.queue.senderCount > 0 else { return }
+            actor.slot.queue.failSenders(.runEnded, isPending: actor.parts.queues.mailbox.numbers.contains)
         case .hookAwaitsUpgrade(let error): actor.deactivation.discard(because: error)
         case .codeAbandoned(let isFirstCall):
             if isFirstCall, shard.live.stubbornKinds.insert(actor.address.kind.name).inserted {

@@ -31,10 +31,11 @@ final class GracefulStop {
             // A turn that still holds its thread counts if it ends in time.
             actor.whenFree { actor.run.close() }
             actor.parts.stop(with: .stopping, actor)
-            actor.slot.queue.failSenders(.stopping)
         }
         for slot in shard.partitions.values.flatMap(\.actors.allSlots).sorted(by: { $0.address < $1.address })
         {
+            slot.queue.failSenders(.stopping) { _ in true }
+            slot.queue.endRun(.failure(.stopping))
             slot.queue.failUnstarted(.stopping)
             for work in exchange(&slot.queue.afterUnload, with: []) { work() }
         }

@@ -99,8 +99,12 @@ final class WaitQueue {
     func takeSenders(of message: UInt64) -> [Sender] { senders?.take(of: message) ?? [] }
     func takeSenders(timedOutAt time: UInt64) -> [Sender] { senders?.take(timedOutAt: time) ?? [] }
 
-    func failSenders(_ error: ActorError) {
-        for sender in takeSenders() { sender.request.reply(.failure(error)) }
+    /// - Parameter isPending: whether a message can still be processed, which its sender must know.
+    func failSenders(_ error: ActorError, isPending: (UInt64) -> Bool = { _ in false }) {
+        for sender in takeSenders() {
+            let pending = isPending(sender.message) ? sender.message : nil
+            sender.request.reply(.failure(error.noting(pendingMessage: pending)))
+        }
     }
 
     /// The earliest timeout of a sender, or `.max`.
