@@ -184,7 +184,8 @@ struct RunComponentTests {
         host.base.isOutboxFull = false
         host.advance(by: .milliseconds(250))
         let created = ReplyRecord.encode(.output(Payload("true")))
-        #expect(host.run.calls.takeAnswer(to: 1, from: PartitionID(rawValue: 0), created) { .wake(at: nil) })
+        #expect(
+            try host.run.calls.takeAnswer(to: 1, from: PartitionID(rawValue: 0), created) { .wake(at: nil) })
         host.settle()
         let actions = host.posted.map { if case .call(let action, _) = $0.content { action } else { "" } }
         #expect(actions == [ChildCall.action, Steering(.cancel(undoing: true), by: "").action])
