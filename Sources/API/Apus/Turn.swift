@@ -140,6 +140,9 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
 
     /// Ends the exemption that ``keep()`` has set.
     public mutating func unkeep() { effects.isKept = false }
+
+    /// Fails the turn with `actor.run_ended` if no run will take its messages to its own queues.
+    package mutating func requireRun() { effects.needsRun = true }
 }
 
 /// The read-only view of an actor that a query receives.
@@ -202,6 +205,8 @@ package struct TurnEffects: Sendable {
     package var destroys = false
     /// Whether the actor is exempt from retention from now on; nil if that is unchanged.
     package var isKept: Bool?
+    /// Whether the turn fails if the run has ended, instead of keeping its messages as undelivered.
+    package var needsRun = false
     package init() {}
 
     package var isEmpty: Bool {

@@ -66,7 +66,7 @@ extension KindReference {
                 let address = try actor.address
                 guard statuses.isEmpty || statuses.contains(actor.run?.status ?? "") else { continue }
                 do throws(ClientError) {
-                    let outcome = try await connection.steer(address, steering)
+                    let outcome = try await connection.steer(address, steering.limited(to: Set(statuses)))
                     if outcome.changed { report.changed += 1 } else { report.unchanged += 1 }
                     progress(address.key, .success(outcome))
                 } catch {

@@ -197,7 +197,8 @@ extension HTTPConnectionHandler {
         let (pass, from) = (exchange.pass, address)
         fetch { [gateway, search] (_) throws(ActorError) in
             let page = try await gateway.page(search, for: steering, showing: pass, from: from)
-            return await gateway.give(steering, toAllOf: page, as: identity, showing: pass, from: from)
+            let limited = steering.limited(to: search.filter.statuses)
+            return await gateway.give(limited, toAllOf: page, as: identity, showing: pass, from: from)
         }
     }
 

@@ -26,6 +26,11 @@ public struct ActorFilter: Hashable, Sendable {
     /// The statuses of runs that neither stand still nor have ended.
     public static let going = ["pending", "running", "sleeping", "waiting", "retrying"]
 
+    /// Adds all statuses of a run in progress if one is present, because such a run alternates between them.
+    package static func statuses(equivalentTo statuses: Set<String>) -> Set<String> {
+        statuses.isDisjoint(with: going) ? statuses : statuses.union(going)
+    }
+
     /// The seconds of an age as people type it: `90s`, `15m`, `1h`, `2d`.
     public static func seconds(ofAge text: String) -> UInt64? {
         let units: [String: UInt64] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]

@@ -39,7 +39,8 @@ extension ActorError.Code {
     /// A migration of the actor's database failed, or newer code has migrated it.
     public static let databaseUnreadable = Self(
         "actor.database_unreadable", 503, "Read the node's log, then deploy corrected migrations.")
-    /// The run that reads this queue has ended. The message was not stored.
+    /// The run that reads this queue has ended. The message will not be processed, unless the metadata has
+    /// `pendingMessage`.
     public static let runEnded = Self(
         "actor.run_ended", 400, "Send to another actor, or run `apus runs restart`.")
     /// The run that you awaited failed.

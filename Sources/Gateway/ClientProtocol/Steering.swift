@@ -53,6 +53,8 @@ public struct Steering: Hashable, Sendable {
     public var command: Command
     /// Who it is, for whoever looks at the actor later; empty: they do not say.
     public var by: String
+    /// The command changes nothing unless the run has one of these statuses; empty for any status.
+    public var ifStatus: [String] = []
 
     public init(_ command: Command, by: String = "") {
         self.command = command
@@ -65,7 +67,7 @@ extension Steering {
     public var isIdempotent: Bool {
         switch command {
         case .rewind(_, let isPreview): isPreview
-        case .restart, .restore, .retryNow: false
+        case .recover, .restart, .restore, .retryNow: false
         case .redeliver(_, let message, _): message != nil
         default: true
         }
@@ -85,6 +87,14 @@ extension Steering {
         case .redeliver: ActorFilter.going + ["paused"]
         case .park, .keep, .unkeep, .unschedule, .cancelMessage, .readImage, .restore: []
         }
+    }
+
+    /// The command for the actors that a filter has listed, which may have changed by the time it arrives.
+    package func limited(to statuses: Set<String>) -> Steering {
+        var limited = self
+        let selected = statuses.isEmpty ? Set(usualStatuses) : statuses
+        limited.ifStatus = ActorFilter.statuses(equivalentTo: selected).sorted()
+        return limited
     }
 
     /// The names of the commands that have a path of their own.
@@ -125,7 +135,7 @@ extension Steering {
 
     /// The command of that name, with what its document says; nil if there is no such command.
     /// - Parameter document: an object that may say `by`, `reason`, `rollback`, `step`, `preview`,
-    ///   `schedule`, `queue`, `message`, `to` and `input`, or `null`.
+    ///   `schedule`, `queue`, `message`, `to`, `input` and `ifStatus`, or `null`.
     public init?(name: String, document: Payload) throws(ActorError) {
         let bytes = document.bytes
         var texts: [String: String] = [:]
@@ -156,6 +166,12 @@ extension Steering {
                 guard message != nil else { throw Self.missingMessage }
             }
             input = members["input"]?.payload(in: bytes.span)
+            if let slice = members["ifStatus"], !slice.isNull(in: bytes.span) {
+                guard let names = slice.strings(in: bytes.span),
+                    names.allSatisfy(ActorFilter.statusNames.contains)
+                else { throw .validation("ifStatus must be an array of run statuses", field: "ifStatus") }
+                ifStatus = Set(names).sorted()
+            }
         }
         by = texts["by"] ?? ""
         switch name {
@@ -209,6 +225,11 @@ extension Steering {
         json.object { json in
             if !by.isEmpty { json.member("by") { $0.string(by) } }
             if !reason.isEmpty { json.member("reason") { $0.string(reason) } }
+            if !ifStatus.isEmpty {
+                json.member("ifStatus") { json in
+                    json.array { json in for name in ifStatus { json.element { $0.string(name) } } }
+                }
+            }
             switch command {
             case .cancel(undoing: true): json.member("rollback") { $0.raw("true") }
             case .rewind(let step, let isPreview):

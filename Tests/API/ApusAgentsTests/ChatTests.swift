@@ -188,4 +188,47 @@ struct ChatTests {
         try await node.chat.approve(Approval(id: id, approved: true))
         #expect(try await node.exchange("m").answer.text == "Paid.")
     }
+
+    @Test("A restart does not repeat a tool that was running")
+    func restartDuringTool() async throws {
+        let effects = Effects()
+        let model = ScriptedModel(.call("refund", ["value": 7]), .text("Unsure."))
+        let node = try await TestNode(model: model) { $0.effects = effects }
+        try await node.ask(Prompt("Go", id: "m"))
+        try await node.chat.steer(.restart(input: nil))
+        let exchange = try await node.exchange("m")
+        #expect(effects.count("pay") == 1)
+        #expect(exchange.toolUses.first?.output?.contains("may have had an effect") == true)
+        #expect(exchange.answer.text == "Unsure.")
+    }
+
+    @Test("After a restart, a queued prompt is followed to its answer")
+    func followAfterRestart() async throws {
+        let model = ScriptedModel(.call("refund", ["value": 100]), .text("Paid."), .text("Second."))
+        let node = try await TestNode(model: model)
+        let id = try #require(try await node.ask(Prompt("Go", id: "1")).toolUses.first?.id)
+        try await node.ask(Prompt("More", id: "2"))
+        try await node.chat.steer(.restart(input: nil))
+        try await node.settle()
+        var last: AnswerEvent?
+        for try await event in node.chat.follow("2") {
+            if last == nil {
+                try await node.settle()
+                try await node.chat.approve(Approval(id: id, approved: true))
+            }
+            last = event
+        }
+        guard case .end(let answer) = try #require(last) else { throw CancellationError() }
+        #expect(answer.status == .completed)
+    }
+
+    @Test("A chat whose run has ended rejects prompts")
+    func endedRun() async throws {
+        let node = try await TestNode(model: echo())
+        try await node.ask(Prompt("one"))
+        try await node.chat.steer(.cancel(undoing: false))
+        let error = await #expect(throws: ActorError.self) { try await node.chat.prompt(Prompt("two")) }
+        #expect(error?.code == "run_ended")
+        #expect(try await node.chat.transcript(nil).count == 1)
+    }
 }

@@ -127,6 +127,26 @@ struct SteeringManyTests {
         }
     }
 
+    @Test("A run that has left the selected status since it was listed is skipped")
+    func changedSinceListed() async throws {
+        try await withDepot(3) { direct, node in
+            let proxy = try await CuttingProxy.start(to: node.location.port)
+            let client = try Client(Depot.self, node: "http://127.0.0.1:\(proxy.port)")
+            async let report = client.parcel.steer(.restart(input: nil), status: ["waiting"]) { key, _ in
+                if key.parts == ["p/0 100%"] { proxy.swallowReplies() }
+            }
+            #expect(
+                try await eventually { try await direct.parcel("p/1 100%").snapshot().run?.steering != nil })
+            try await direct.parcel("p/2 100%").steer(.cancel(undoing: false))
+            proxy.cut()
+            #expect(try await report.unchanged == 1)
+            #expect(
+                try await direct.parcel("p/2 100%").snapshot().run?.steering?.map(\.command) == ["cancel"])
+            await client.close()
+            try await proxy.stop()
+        }
+    }
+
     private static func apus(_ arguments: String...) async throws {
         var command = try #require(try OperatorCommand.parseAsRoot(arguments) as? any AsyncParsableCommand)
         try await command.run()

@@ -122,6 +122,25 @@ struct ChildLinkTests {
         #expect(seen == #""mailed bob""#)
     }
 
+    @Test("W60: a cancellation does not overtake the restart of a parked child that has ended")
+    func cancelledBehindRestart() async throws {
+        let seen = try await Trial { Family($0) }.runWithoutCrashes { node -> String in
+            try await node.create("parent", "p", input: #""ada""#)
+            _ = try await result(node)
+            _ = try await node.steer("child", "c", .park(reason: ""))
+            for command in [.restart(input: Payload(#""wait""#)), .cancel(undoing: false)]
+                as [Steering.Command]
+            {
+                _ = try await node.steer("parent", "p", command)
+                await node.host.settle()
+            }
+            _ = try await node.steer("child", "c", .release)
+            await node.host.settle()
+            return try await node.settle("child", "c").status
+        }
+        #expect(seen == "cancelled")
+    }
+
     @Test("W60: a cancellation reaches a child as soon as the call that starts it has been sent")
     func cancelledWhileStarting() async throws {
         let (seen, _) = try await Trial { Family($0) }.run { node -> String in

@@ -17,6 +17,7 @@ struct InterruptedCallTests {
             switch try workflow.input {
             case "request": return try await workflow.request("ask", 1, to: \.quotes, of: \Market.seller, "s")
             case "action": return try await workflow.call("ask", \Market.seller, "s") { $0.hold() }
+            case "throws": return try await workflow.call("ask", \Market.seller, "s") { $0.passOn() }
             case "timeout":
                 return try await workflow.awaitRun("ask", \Market.seller, "s", within: .seconds(5)) ?? -1
             default:
@@ -38,6 +39,7 @@ struct InterruptedCallTests {
         struct Queues: Declarations { let go = Queue<Int>(), quotes = CompletableQueue<Int, Int>() }
         struct Actions: Declarations {
             let open = Action<NoInput, NoOutput> { (turn, _) -> Void in turn.state.isOpen = true }
+            let passOn = AsyncAction<NoInput, Int> { _, _ in throw ActorError.overloaded }
             let hold = AsyncAction<NoInput, Int> { context, _ in
                 while try await !context.turn("look \(UInt64.random(in: 0...(.max)))", { $0.state.isOpen }) {
                     try await Task.sleep(for: .milliseconds(5))
@@ -124,6 +126,15 @@ struct InterruptedCallTests {
         #expect(seen.observation == "7")
     }
 
+    @Test("W60: a call is not repeated if the action's own code throws a temporary error")
+    func errorOfNestedCall() async throws {
+        let seen = try await Trial { Market($0) }.run(.live) { node -> String in
+            try await start(node, "throws")
+            return try await outcome(node)
+        }
+        #expect(seen.observation.contains("overloaded"))
+    }
+
     @Test("W60: a wait with a timeout returns nil if the run was paused beyond the timeout")
     func pausedBeyondTimeout() async throws {
         let seen = try await Trial { Market($0) }.runWithoutCrashes { node -> String in
@@ -141,15 +152,13 @@ struct InterruptedCallTests {
         #expect(seen == "-1")
     }
 
-    @Test("A graceful stop ends the requests that wait for a hibernated actor")
+    @Test("A graceful stop ends the requests that wait for a reply or for the run")
     func stop() async throws {
-        let node = try HeldHost(idle: .seconds(1)) { workflow, _ in
+        let node = try HeldHost { workflow, _ in
             _ = try await workflow.next("never", from: \.jobs)
         }
         try node.submit("sender", .request(queue: "asks", body: Payload(#""x""#), timeoutMillis: nil))
         try node.submit("run", .awaitRun)
-        await node.settle()
-        node.clock.advance(by: .seconds(2))
         await node.settle()
         try await node.host.stop()
         #expect(node.arrivals.all == ["sender: node.stopping", "run: node.stopping"])

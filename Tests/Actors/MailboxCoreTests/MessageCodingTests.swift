@@ -46,8 +46,8 @@ struct MessageCodingTests {
             }
             #expect(throws: WireError.self) { try ActorMessage.decode(whole + [0]) }
         }
-        #expect(throws: WireError.version(what: "actor message", found: 3, newest: 2)) {
-            try ActorMessage.decode([3])
+        #expect(throws: WireError.version(what: "actor message", found: 4, newest: 3)) {
+            try ActorMessage.decode([4])
         }
         #expect(throws: WireError.unknown(what: "message content", value: 5)) {
             try ActorMessage.decode(Self.head + [5])

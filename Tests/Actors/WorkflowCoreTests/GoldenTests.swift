@@ -243,8 +243,8 @@ struct GoldenTests {
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
             try HistoryEntry.decode(Self.head + [2, 2])
         }
-        #expect(throws: WireError.version(what: "run record", found: 11, newest: 10)) {
-            try RunRecord.decode([11])
+        #expect(throws: WireError.version(what: "run record", found: 12, newest: 11)) {
+            try RunRecord.decode([12])
         }
         #expect(throws: WireError.unknown(what: "run status", value: 13)) {
             try RunRecord.decode([1, 13, 0, 0, 0, 0, 0])

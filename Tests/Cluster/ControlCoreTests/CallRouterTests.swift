@@ -91,6 +91,15 @@ import Testing
         #expect(bench.replies == ["change": .failure(.uncommitted)])
     }
 
+    @Test("A change stays of unknown outcome if its retry is rejected") func rejectedRetry() throws {
+        var bench = Bench(owner: 1)
+        try bench.begin("change", .request(queue: "q", body: .null, timeoutMillis: nil))
+        bench.end(bench.attempts[0], .failure(.moved(as: "key")))
+        bench.wait(seconds: 1)
+        bench.end(bench.attempts[1], .failure(.overloaded))
+        #expect(bench.replies == ["change": .failure(.moved)])
+    }
+
     @Test("An outage shorter than the timeout fails no request") func shortOutage() throws {
         var bench = Bench(owner: 1)
         try bench.begin("wait", .awaitRun)

@@ -16,6 +16,7 @@ extension Turn where Definition: ChatAgent {
 
     /// Adds a prompt to the chat, and returns its ID.
     /// - Throws: The `ActorError` `invalid_prompt`, `prompt_id_reused`, `chat_busy` or `chat_full`.
+    ///   If the run has ended, the turn fails with `actor.run_ended`.
     @discardableResult
     public mutating func submit(_ prompt: Prompt) throws -> String {
         try Self.validate(prompt)
@@ -38,6 +39,7 @@ extension Turn where Definition: ChatAgent {
         }
         try insert([.text(prompt.content)], at: MessageKey(exchange: exchange, position: 0))
         open(MessageKey(exchange: exchange, position: 1).stream)
+        requireRun()
         signal(.submitted)
         broadcast(\.chat.prompted, id)
         return id
@@ -78,6 +80,7 @@ extension Turn where Definition: ChatAgent {
             WHERE \(key.condition)
             """)
         publish(.changed, in: key.message)
+        requireRun()
         signal(.callDecided(id: key.id))
     }
 
@@ -148,11 +151,29 @@ extension Turn where Definition: ChatAgent {
             let output =
                 call.state == .running
                 ? ToolOutput.stopped.content : "The answer was stopped before this call was approved."
-            try db.execute(
-                "UPDATE agent_calls SET state = 'failed', output = \(output) WHERE \(call.key.condition)")
+            try fail(call.key, with: output)
         }
         try end(row, as: status, error: error)
         return calls.map(\.key)
+    }
+
+    /// Prepares the unfinished answers for a restarted run, which continues them from the transcript.
+    ///
+    /// A call that was running is not repeated, because its steps would get new idempotency keys.
+    mutating func resumeAnswers() throws {
+        for row in try Transcript(db: db).unfinished() {
+            open(row.step.stream)
+            signal(.submitted)
+            let calls = try Transcript(db: db).message(row.step)?.calls.map(\.row) ?? []
+            for call in calls where call.state == .running {
+                try fail(call.key, with: ToolOutput.restarted.content)
+                publish(.changed, in: row.step)
+            }
+        }
+    }
+
+    private func fail(_ call: CallKey, with output: String) throws {
+        try db.execute("UPDATE agent_calls SET state = 'failed', output = \(output) WHERE \(call.condition)")
     }
 
     /// Sets the final status of an answer. Ending the stream prevents any later output.

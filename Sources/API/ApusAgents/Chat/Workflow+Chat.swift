@@ -44,8 +44,7 @@ extension Workflow where Definition: ChatAgent {
             tools: tools, onAnswer: onAnswer)
         try await turn("chat-start") { turn in
             try AgentSchema.chat.create(in: turn.db)
-            // After a restart of the run, the unfinished answers continue from the transcript.
-            for _ in try Transcript(db: turn.db).unfinished() { turn.signal(.submitted) }
+            try turn.resumeAnswers()
         }
         try await loop("chat") { loop in try await chat.handleMessage(&loop) }
     }

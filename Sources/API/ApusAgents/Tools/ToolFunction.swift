@@ -65,6 +65,8 @@ struct ToolOutput: Codable, Sendable {
     static let bytesMax = 256 << 10
     static let stopped = ToolOutput(
         error: "The answer was stopped before this call finished. The call may have had an effect.")
+    static let restarted = ToolOutput(
+        error: "The agent was restarted before this call finished. The call may have had an effect.")
 
     let content: String
     let isError: Bool

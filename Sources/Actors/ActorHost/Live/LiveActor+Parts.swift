@@ -119,6 +119,8 @@ extension LiveActor: QueueHost {
 }
 
 extension LiveActor: ScheduleHost {
+    var origin: UInt64 { run.record.life.origin ?? id.rawValue }
+
     var mayFireSchedules: Bool {
         // A run that crashed the process stalls without a wake time, and its actor only serves requests.
         !isParked && !shard.isStopping && !shard.stop.holdsSteps && !log.holdsSteps

@@ -35,6 +35,14 @@ struct Tombstone {
             try memory.restore(id: item.id, value: item.body)
         }
         memory.endUnanswered()
+        // Nobody repeats the firings of a destroyed actor, and its successor counts from 1 again.
+        _ = memory.forget { identity, _ in
+            if case .key(let key) = identity {
+                key.hasPrefix(RequestIdentityID.firingKeyPrefix)
+            } else {
+                false
+            }
+        }
     }
 
     /// The answer to a request that the actor knows; nil: it is new.

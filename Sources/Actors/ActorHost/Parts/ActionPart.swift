@@ -130,7 +130,9 @@ final class ActionPart: ActorPart, ActionOwner {
             // The results of its turns stay stored, so a repetition continues after them.
             let error = host.turns.publicError(error, of: "action \(action.name)")
             remove(action, cancelling: false, host)
-            for request in action.requests { host.answerRead(request, with: .failure(error)) }
+            for request in action.requests {
+                host.answerRead(request, with: .failure(request.isKeptCall ? error.thrownByCode : error))
+            }
         }
     }
 
@@ -247,6 +249,15 @@ private struct TurnNameReused: Error, CustomStringConvertible {
 }
 
 extension ActorError {
+    /// Distinguishes an error of a nested call from the node's own rejection, after which a stored call is
+    /// repeated.
+    fileprivate var thrownByCode: ActorError {
+        guard group == "node" else { return self }
+        var error = self
+        error.metadata["thrownBy"] = "action"
+        return error
+    }
+
     fileprivate var isOfUserCode: Bool {
         group == "user" || group == ActorError.internalError.group && code == ActorError.internalError.code
     }

@@ -91,6 +91,7 @@ final class QueuePart: ActorPart {
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.messages.isEmpty else { return }
+        if effects.needsRun, host.refusesMessages { throw .runEnded }
         var arriving: [String: Int] = [:]
         let messages = effects.messages.filter(isNew)
         for message in messages {

@@ -14,6 +14,8 @@ import WorkflowCore
 protocol ScheduleHost: TurnHost {
     /// False while the actor may only serve requests, for example during a handover.
     var mayFireSchedules: Bool { get }
+    /// Identifies the actor even after it was destroyed and restored, which changes `id`.
+    var origin: UInt64 { get }
     /// Opens a request of the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
     func prepareOwnRequest(
@@ -160,7 +162,8 @@ final class SchedulePart: ActorPart {
     /// Records the start of an asynchronous action, and performs it as a request with an idempotency key.
     /// After a crash, the action therefore continues after its completed turns (A13).
     private func begin(_ firing: Firing, _ advance: [TurnOperation], _ host: any ScheduleHost) {
-        let key = "\(RequestIdentityID.firingKeyPrefix)\(host.id.rawValue) \(firing.number)"
+        let actor = firing.namesWork ? host.origin : host.id.rawValue
+        let key = "\(RequestIdentityID.firingKeyPrefix)\(actor) \(firing.number)"
         let request = ActorRequest(
             target: host.address, operation: .action(firing.action, input: Payload(firing.input)),
             identity: .key(key))

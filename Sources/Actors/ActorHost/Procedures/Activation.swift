@@ -74,7 +74,9 @@ struct Activation: ActorProcedure {
         }
         actor.id = ActorID(rawValue: actor.lastPosition.rawValue)
         parts.database.pages.name(actor.id)
+        guard fitting.count < inherited.count else { return }
         actor.recordInBatches(Array(inherited[fitting.endIndex...]))
+        actor.record([]) {}
     }
 
     // MARK: Loading

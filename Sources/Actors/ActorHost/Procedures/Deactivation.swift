@@ -58,7 +58,8 @@ struct Deactivation: ActorProcedure {
     func abandonTasks() {
         guard case .leaving = actor.lifecycle else { return }
         run.tasks.forEach(actor.cancel)
-        log.actors.unload(actor)
+        // The responses that wait for the actor's last commit still need its slot.
+        shard.whenCommitted(log, .call { log.actors.unload(actor) })
     }
 
     /// Leaves because the partition is handed over. An actor that is in a turn stays, and the turn counts if

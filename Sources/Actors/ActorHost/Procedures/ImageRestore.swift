@@ -89,6 +89,7 @@ struct ImageRestore: ActorProcedure {
         let origin = restored.life.origin ?? head.id.rawValue
         restored.life.origin = origin == actor.id.rawValue ? nil : origin
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
+        if !restored.status.hasEnded { restored.expectChildren(of: run.record) }
         let returned = run.record.status.hasEnded ? [] : run.returnTakenMessages()
         let (last, queued) = (QueuePart.lastNumber(at: head.position), parts.queues.mailbox.numbers)
         actor.recordInBatches(parts.deduplication.forgetRestoredWork { $0 > last && !queued.contains($0) })

@@ -49,6 +49,11 @@ struct ManagementCommand {
 
     /// - Returns: the detail of the response if the command changed nothing; otherwise nil.
     private func dispatch() throws -> String? {
+        let status = parking?.statusName ?? actor.run.record.status.name
+        guard
+            steering.ifStatus.isEmpty || steering.ifStatus.contains(status)
+                || unreadable != nil && steering.ifStatus.contains("parked")
+        else { return "skipped: the run is now \(status)" }
         let commands = actor.run.commands(
             RunCommands.Request(
                 steering: steering, parent: request.parent, isFromRun: request.isKeptCall,
@@ -69,7 +74,9 @@ struct ManagementCommand {
             if let parent = request.parent, parent.actor != actor.run.record.parent?.actor {
                 return "the run was not started by \(steering.by)"
             }
-            if actor.hasRunEnded || !waitsForRelease() { return try commands.cancel(undoing: undoing) }
+            // A waiting restart may still continue a run that has ended.
+            let isMoot = actor.hasRunEnded && !actor.log.calls.hasSuspended(to: actor.address)
+            if isMoot || !waitsForRelease() { return try commands.cancel(undoing: undoing) }
         case .park: return park()
         case .release: return try release()
         case .keep: return try setKept(true)

@@ -8,18 +8,21 @@ import WorkflowCore
 
 /// Starts child runs, and cancels those that end with this run.
 struct ChildRuns {
+    /// The call that starts a child, and whether the history has that call and its response.
+    private typealias Start = (call: OutgoingCall, isReplay: Bool, wasAnswered: Bool)
+
     let run: RunContext
 
     @concurrent func start(
         _ name: String, in scope: WorkflowCore.Node, _ start: OutgoingCall, endsWithParent: Bool
     ) async throws {
         let child = start.target.description
-        var prepared: (call: OutgoingCall, isReplay: Bool)?
+        var prepared: Start?
         while prepared == nil {
             prepared = try await inOpenRun(scope) { prepare(start, name, in: scope, endsWithParent) }
             if prepared == nil { try await makeRoom(in: scope) }
         }
-        guard let (call, isReplay) = prepared else { return }
+        guard let (call, isReplay, wasAnswered) = prepared else { return }
         let isOwn: Bool
         do {
             isOwn =
@@ -34,26 +37,31 @@ struct ChildRuns {
             // An actor that already existed is not this run's child.
             guard isOwn else { return run.state.core.stopExpecting(child: child) }
             // A replay also passes children that were forgotten because they had ended.
-            if !run.state.core.adopt(child: child), !isReplay { run.stall(Self.tooManyChildren) }
+            let isLinked = wasAnswered && run.host.formatVersion >= .v3
+            if !run.state.core.adopt(child: child, isKnownLinked: isLinked), !isReplay {
+                run.stall(Self.tooManyChildren)
+            }
         }
     }
 
     /// Builds the call that starts a child; nil if the run has no room for another child.
     private func prepare(
         _ start: OutgoingCall, _ name: String, in scope: WorkflowCore.Node, _ endsWithParent: Bool
-    ) -> (call: OutgoingCall, isReplay: Bool)? {
-        guard run.state.core.history.node(named: name, in: scope) == nil,
-            !run.state.core.history.isReplayOnly(scope)
-        else {
-            return (start, true)
+    ) -> Start? {
+        if let node = run.state.core.history.node(named: name, in: scope) {
+            guard case .call(_, _, .answered)? = run.state.core.history.recorded(at: node) else {
+                return (start, true, false)
+            }
+            return (start, true, true)
         }
+        if run.state.core.history.isReplayOnly(scope) { return (start, true, false) }
         guard !endsWithParent || run.state.core.hasRoom(for: start.target.description) else { return nil }
-        guard run.host.formatVersion >= .v3 else { return (start, false) }
+        guard run.host.formatVersion >= .v3 else { return (start, false, false) }
         if endsWithParent { run.state.core.expect(child: start.target.description) }
         var call = start
         call.action = ChildCall.action
         call.input = ChildCall(.start(input: start.input), from: link(name, in: scope)).encoded()
-        return (call, false)
+        return (call, false, false)
     }
 
     /// Returns the operations that cancel the children which end with this run.

@@ -97,7 +97,7 @@ extension Shard {
 
     private func perform(_ request: ShardRequest, _ log: OwnedPartition) throws {
         let creates = request.request.operation.traits.activation == .creates
-        if creates, store.backlogBytes > settings.backlogBytesMax { throw ActorError.overloaded }
+        if creates { try checkBacklog(for: request) }
         let address = request.request.target
         let actor: LiveActor
         switch try log.actors.find(address) {
@@ -114,12 +114,17 @@ extension Shard {
         if actor.lifecycle.isLeaving { actor.slot.queue.block(request) } else { actor.perform(request) }
     }
 
+    /// The inbox has admitted a stored call already. Rejecting it would let later calls overtake it.
+    private func checkBacklog(for request: ShardRequest) throws(ActorError) {
+        guard request.isKeptCall || store.backlogBytes <= settings.backlogBytesMax else { throw .overloaded }
+    }
+
     private func getOrCreate(
         _ request: ShardRequest, _ log: OwnedPartition, input: Payload?, mustBeNew: Bool
     ) throws {
         let address = request.request.target
         _ = try kind(address)
-        guard store.backlogBytes <= settings.backlogBytesMax else { throw ActorError.overloaded }
+        try checkBacklog(for: request)
         switch try log.actors.find(address) {
         case .actor(let found):
             if found.lifecycle.isLeaving { return found.slot.queue.block(request) }

@@ -18,10 +18,11 @@ extension RunCore {
     }
 
     /// Registers a child that this run has started.
+    /// - Parameter isKnownLinked: for a child that is not expected, because a replay passes its start again.
     /// - Returns: false if there are too many.
-    public mutating func adopt(child: String) -> Bool {
+    public mutating func adopt(child: String, isKnownLinked: Bool = false) -> Bool {
         guard hasRoom(for: child) else { return false }
-        let isLinked = record.startingChildren.contains(child)
+        let isLinked = isKnownLinked || record.startingChildren.contains(child)
         stopExpecting(child: child)
         guard !record.children.contains(child) else { return true }
         record.children.insert(child, at: isLinked ? record.children.count : unlinkedChildCount)
@@ -62,5 +63,15 @@ extension RunCore {
     public mutating func link(to parent: ParentLink, isNew: Bool) {
         (record.parent, isChanged) = (parent, true)
         if isNew { record.life.origin = parent.execution }
+    }
+}
+
+extension RunRecord {
+    /// Takes over the children that a later state of this run has started, so that they still end with it.
+    public mutating func expectChildren(of later: RunRecord) {
+        let known = Set(children + startingChildren)
+        let linked = Set(later.children.suffix(later.linkedChildCount) + later.startingChildren)
+        startingChildren += linked.subtracting(known).sorted()
+            .prefix(max(0, RunCore.childrenMax - children.count - startingChildren.count))
     }
 }

@@ -133,8 +133,10 @@ public struct RunRecord: Hashable, Sendable {
         writer.varint(openOperations.count)
         for operation in openOperations { operation.write(to: &writer) }
         if version > 8 { links.write(to: &writer) }
-        if version > 9 { diagnosis.write(to: &writer) }
-        if version > 10 { writer.varint(linkedChildCount) }
+        if version == 10 { diagnosis.write(to: &writer) }
+        guard version > 10 else { return writer.bytes }
+        writer.optional(diagnosis.isEmpty ? nil : diagnosis) { $1.write(to: &$0) }
+        writer.varint(linkedChildCount)
         return writer.bytes
     }
 
@@ -184,15 +186,18 @@ public struct RunRecord: Hashable, Sendable {
         if version > 6 { try record.readVersion7(&reader) }
         if version > 7 { record.openOperations = try ActiveOperation.readAll(&reader) }
         if version > 8 { record.links = try RunLinks(from: &reader) }
-        if version > 9 { record.diagnosis = try RunDiagnosis(from: &reader) }
-        if version > 10 {
-            guard let count = Int(exactly: try reader.varint()), count <= children.count else {
-                throw .invalid("a run has more linked children than children")
-            }
-            record.linkedChildCount = count
-        }
+        if version == 10 { record.diagnosis = try RunDiagnosis(from: &reader) }
+        if version > 10 { try record.readVersion11(&reader) }
         try reader.finish()
         return record
+    }
+
+    private mutating func readVersion11(_ reader: inout ByteReader) throws(WireError) {
+        if try reader.bool() { diagnosis = try RunDiagnosis(from: &reader) }
+        guard let count = Int(exactly: try reader.varint()), count > 0, count <= children.count else {
+            throw .invalid("the number of a run's linked children is out of range")
+        }
+        linkedChildCount = count
     }
 
     private mutating func readVersion7(_ reader: inout ByteReader) throws(WireError) {

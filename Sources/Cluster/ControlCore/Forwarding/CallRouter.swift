@@ -113,7 +113,9 @@ package struct CallRouter<Caller: Sendable>: Sendable {
             call.isAmbiguous = true
             call.searchUntil = now + timeout
         } else if !error.isElsewhere {
-            return effects.append(.reply(caller, .failure(error)))
+            // A node's rejection says nothing about the earlier attempt.
+            let isUnknown = call.isAmbiguous && !call.isReadOnly && error.is(.nodeOverloaded)
+            return effects.append(.reply(caller, .failure(isUnknown ? .moved : error)))
         }
         route(call, attempt.call, to: nil, now, &effects)
     }

@@ -26,7 +26,9 @@ extension ActorsCommand {
         func run() async throws {
             var report = DeletionReport(isPreview: !yes, isJSON: common.json)
             try await common.perform { node in
-                let deletion = ActorDeletion(node: node, includesKept: includeKept, isPreview: !yes)
+                let deletion = ActorDeletion(
+                    node: node, statuses: try actors.selection.filter.statuses, includesKept: includeKept,
+                    isPreview: !yes)
                 if let address = try actors.only {
                     return try report.add(await deletion.delete(address, listedAs: nil), of: address)
                 }
@@ -85,6 +87,8 @@ private struct ActorDeletion: Sendable {
     static let batchSize = 16
 
     let node: NodeConnection
+    /// The statuses that the filter names.
+    let statuses: Set<String>
     let includesKept: Bool
     let isPreview: Bool
 
@@ -96,6 +100,9 @@ private struct ActorDeletion: Sendable {
         if let status, ["completed", "failed", "cancelled"].contains(status), status != actor.run?.status {
             return .changed
         }
+        guard
+            statuses.isEmpty || ActorFilter.statuses(equivalentTo: statuses).contains(actor.run?.status ?? "")
+        else { return .changed }
         if !isPreview { _ = try await node.insist(.DELETE, address.requestPath, key: UUID().uuidString) }
         return .deleted(status: actor.run?.status ?? "unknown")
     }

@@ -30,9 +30,10 @@ struct SteeringArguments: ParsableArguments {
             }
         }
         var counts = (changed: 0, same: 0, refused: 0)
+        let limited = steering.limited(to: try actors.selection.filter.statuses)
         try await common.perform { node in
             try await actors.forEach(at: node, usual: steering.usualStatuses) { actor, _ in
-                try await steer(actor, steering, node, common, &counts)
+                try await steer(actor, limited, node, common, &counts)
             }
         }
         let summary = "\(counts.changed) changed, \(counts.same) unchanged, \(counts.refused) rejected"

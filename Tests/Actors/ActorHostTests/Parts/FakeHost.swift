@@ -28,6 +28,7 @@ final class FakeHost: TurnHost {
     var hasRunEnded = false
     var isOutboxFull = false
     var mayFireSchedules = true
+    var origin: UInt64 { id.rawValue }
 
     private(set) var stored: FakeStorage
     private(set) var records: [[TurnOperation]] = []

@@ -188,6 +188,6 @@ struct RunComponentTests {
             try host.run.calls.takeAnswer(to: 1, from: PartitionID(rawValue: 0), created) { .wake(at: nil) })
         host.settle()
         let actions = host.posted.map { if case .call(let action, _) = $0.content { action } else { "" } }
-        #expect(actions == [ChildCall.action, Steering(.cancel(undoing: true), by: "").action])
+        #expect(actions == [ChildCall.action, ChildCall.action])
     }
 }
