@@ -166,12 +166,7 @@ extension Steering {
                 guard message != nil else { throw Self.missingMessage }
             }
             input = members["input"]?.payload(in: bytes.span)
-            if let slice = members["ifStatus"], !slice.isNull(in: bytes.span) {
-                guard let names = slice.strings(in: bytes.span),
-                    names.allSatisfy(ActorFilter.statusNames.contains)
-                else { throw .validation("ifStatus must be an array of run statuses", field: "ifStatus") }
-                ifStatus = Set(names).sorted()
-            }
+            ifStatus = try Self.statuses(members["ifStatus"], in: bytes)
         }
         by = texts["by"] ?? ""
         switch name {
@@ -206,6 +201,15 @@ extension Steering {
         case "restore": command = .restore(piece: texts["piece"] ?? "", source: texts["source"] ?? "")
         default: return nil
         }
+    }
+
+    private static func statuses(_ slice: JSONSlice?, in bytes: [UInt8]) throws(ActorError) -> [String] {
+        guard let slice, !slice.isNull(in: bytes.span) else { return [] }
+        guard let names = slice.strings(in: bytes.span), names.allSatisfy(ActorFilter.statusNames.contains)
+        else {
+            throw .validation("ifStatus must be an array of run statuses", field: "ifStatus")
+        }
+        return Set(names).sorted()
     }
 
     private static var missingMessage: ActorError {

@@ -63,7 +63,8 @@ struct CutOffAttemptTests {
             _ = try await node.steer("lab", "a", .resume)
             return [try await node.end()] + node.effects.entries.map { "\($0.attempt)" }
         }
-        #expect(seen == ["completed", "1", "2"])
+        // The pause can also cut off the second attempt, before or after its effect.
+        #expect([["1", "2"], ["1", "3"], ["1", "2", "3"]].map { ["completed"] + $0 }.contains(seen))
     }
 
     @Test("What the end of a process has not cut off is not charged with it")
