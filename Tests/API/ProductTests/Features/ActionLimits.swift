@@ -26,8 +26,11 @@ struct ActionLimits: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         guard case .write(let id, let limit, let isAbove) = operation, actor.acceptsActions else { return }
         let response = try await actor.post("actions/perform", Call(Self.self, operation).json)
+        // With connections, an event is stored a second time, in their replay log.
+        let isDoubled = limit == .recordOfEvents && actor.model(of: Connections.self).hasGuests
         try verify(
-            response.isSuccess || isAbove, "a value below a limit is accepted", "\(limit): \(response)")
+            response.isSuccess || isAbove || isDoubled, "a value below a limit is accepted",
+            "\(limit): \(response)")
         try verify(response.status < 500, "a value above a limit gets a typed error", "\(limit): \(response)")
         if response.isSuccess { expected.append(id) }
         try await actor.deployment.crashAndRestart()

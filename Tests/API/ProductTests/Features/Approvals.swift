@@ -20,6 +20,9 @@ struct Approvals: Feature {
     /// False after a command or a restore that may repeat jobs or bring messages back.
     private var isExact = true
 
+    /// Whether the run takes messages besides its jobs.
+    var isUsed: Bool { last != nil }
+
     static var targets: [String] { ActorKeys.workers }
 
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }

@@ -30,6 +30,8 @@ struct Connections: Feature {
     private var hooks: [Int] = []
     private var lastNumber = 0
 
+    var hasGuests: Bool { !guests.isEmpty }
+
     static var targets: [String] { ActorKeys.workers }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
     static func user(of guest: Int) -> String { "user-\(guest % 2)" }

@@ -118,8 +118,8 @@ struct Effects: Feature {
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         firstEffect = actor.world.effectsBeforeLine.count
-        // Undoing a reset brings older keys back.
-        if resets != backup.resets { resets.append(firstEffect) }
+        // Undoing a reset brings older keys back, and a lost approval or stop changes the keys of later jobs.
+        if resets != backup.resets || actor.model(of: Approvals.self).isUsed { resets.append(firstEffect) }
         (interrupted, cancellation) = ([], backup.cancellation)
     }
 }
