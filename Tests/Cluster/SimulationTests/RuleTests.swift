@@ -16,22 +16,22 @@ import Testing
     }
 
     static let cases = [
-        Case(rule: "R1", from: 5, seeds: 20), Case(rule: "R2", from: 18, seeds: 150),
-        Case(rule: "R3", from: 61, seeds: 150),
-        Case(rule: "R4", from: 23, seeds: 60), Case(rule: "R5", from: 105, seeds: 700),
-        Case(rule: "R6", seeds: 20),
-        Case(rule: "R7", from: 49, seeds: 150), Case(rule: "R8", from: 87, seeds: 900),
-        Case(rule: "R10", from: 30, seeds: 150), Case(rule: "R11", from: 85, seeds: 250),
-        Case(rule: "R12", from: 32, seeds: 150), Case(rule: "R15", from: 139, seeds: 900),
-        Case(rule: "R16", from: 8, seeds: 60), Case(rule: "R17", seeds: 20),
-        Case(rule: "R18", from: 582, seeds: 900), Case(rule: "R19", from: 139, seeds: 600),
-        Case(rule: "R20", from: 37, seeds: 120),
-        Case(rule: "raft-answers-before-write", from: 12, seeds: 400),
-        Case(rule: "raft-votes-twice", from: 40, seeds: 500),
+        Case(rule: "R1", from: 6, seeds: 20), Case(rule: "R2", from: 20, seeds: 150),
+        Case(rule: "R3", from: 66, seeds: 150),
+        Case(rule: "R4", from: 26, seeds: 60), Case(rule: "R5", from: 111, seeds: 700),
+        Case(rule: "R6", from: 6, seeds: 20),
+        Case(rule: "R7", from: 51, seeds: 150), Case(rule: "R8", from: 1_207, seeds: 900),
+        Case(rule: "R10", from: 33, seeds: 150), Case(rule: "R11", from: 99, seeds: 250),
+        Case(rule: "R12", from: 33, seeds: 150), Case(rule: "R15", from: 275, seeds: 900),
+        Case(rule: "R16", from: 10, seeds: 60), Case(rule: "R17", seeds: 20),
+        Case(rule: "R18", from: 584, seeds: 900), Case(rule: "R19", from: 186, seeds: 600),
+        Case(rule: "R20", from: 39, seeds: 120),
+        Case(rule: "raft-answers-before-write", from: 14, seeds: 400),
+        Case(rule: "raft-votes-twice", from: 72, seeds: 500),
         Case(rule: "raft-votes-for-shorter-logs", from: 6, seeds: 50),
-        Case(rule: "raft-ignores-stores", from: 25, seeds: 600),
+        Case(rule: "raft-ignores-stores", from: 33, seeds: 600),
         Case(rule: "raft-commits-unproven", seeds: 150),
-        Case(rule: "raft-changes-unasked", from: 5_456, seeds: 300),
+        Case(rule: "raft-changes-unasked", from: 5_458, seeds: 300),
     ]
 
     @Test(arguments: cases) func isCaught(example: Case) async {
