@@ -60,7 +60,9 @@ function measureChildren(scope, cutAt, rewinds) {
     const followsGap = child.kind === "iteration" && index === 0 && child.name !== "#0"
     const from = followsGap || child.open?.isDetached ? undefined : isFork(scope) ? scope.start : end
     measure(child, latest(from, rewinds.get(child.path)), cutAt, rewinds)
-    end = latest(end, child.end)
+    // Another actor can respond after the scope was abandoned.
+    const isLate = child.kind === "call" && cutAt !== undefined && (child.end ?? 0) > cutAt
+    end = latest(end, isLate ? cutAt : child.end)
   }
   return end
 }
