@@ -106,44 +106,46 @@ struct SteeringManyTests {
         }
     }
 
+    /// Restarts all waiting parcels, and loses the response for the second one.
+    /// - Parameter meanwhile: runs before the client notices the loss.
+    private func restartLosingAnswer(
+        _ direct: Client<Depot>, _ node: NodeConnection, meanwhile: () async throws -> Void = {}
+    ) async throws -> SteeringReport {
+        let proxy = try await CuttingProxy.start(to: node.location.port)
+        let client = try Client(Depot.self, node: "http://127.0.0.1:\(proxy.port)")
+        async let pending = client.parcel.steer(.restart(input: nil), status: ["waiting"]) { key, _ in
+            if key.parts == ["p/0 100%"] { proxy.swallowReplies() }
+        }
+        #expect(try await eventually { try await direct.parcel("p/1 100%").snapshot().run?.steering != nil })
+        try await meanwhile()
+        proxy.cut()
+        let report = try await pending
+        await client.close()
+        try await proxy.stop()
+        return report
+    }
+
     @Test("The Swift client loses an answer among many, and each run restarts once")
     func lostAnswerOfClient() async throws {
         try await withDepot(3) { direct, node in
-            let proxy = try await CuttingProxy.start(to: node.location.port)
-            let client = try Client(Depot.self, node: "http://127.0.0.1:\(proxy.port)")
-            async let report = client.parcel.steer(.restart(input: nil), status: ["waiting"]) { key, _ in
-                if key.parts == ["p/0 100%"] { proxy.swallowReplies() }
-            }
-            #expect(
-                try await eventually { try await direct.parcel("p/1 100%").snapshot().run?.steering != nil })
-            proxy.cut()
-            #expect(try await report.changed == 3)
+            let report = try await restartLosingAnswer(direct, node)
+            #expect(report.changed == 3)
             for number in 0..<3 {
                 let run = try await direct.parcel("p/\(number) 100%").snapshot().run
                 #expect(run?.steering?.map(\.command) == ["restart"])
             }
-            await client.close()
-            try await proxy.stop()
         }
     }
 
     @Test("A run that has left the selected status since it was listed is skipped")
     func changedSinceListed() async throws {
         try await withDepot(3) { direct, node in
-            let proxy = try await CuttingProxy.start(to: node.location.port)
-            let client = try Client(Depot.self, node: "http://127.0.0.1:\(proxy.port)")
-            async let report = client.parcel.steer(.restart(input: nil), status: ["waiting"]) { key, _ in
-                if key.parts == ["p/0 100%"] { proxy.swallowReplies() }
+            let last = direct.parcel("p/2 100%")
+            let report = try await restartLosingAnswer(direct, node) {
+                try await last.steer(.cancel(undoing: false))
             }
-            #expect(
-                try await eventually { try await direct.parcel("p/1 100%").snapshot().run?.steering != nil })
-            try await direct.parcel("p/2 100%").steer(.cancel(undoing: false))
-            proxy.cut()
-            #expect(try await report.unchanged == 1)
-            #expect(
-                try await direct.parcel("p/2 100%").snapshot().run?.steering?.map(\.command) == ["cancel"])
-            await client.close()
-            try await proxy.stop()
+            #expect(report.unchanged == 1)
+            #expect(try await last.snapshot().run?.steering?.map(\.command) == ["cancel"])
         }
     }
 
