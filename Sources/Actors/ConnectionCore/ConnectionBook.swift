@@ -90,6 +90,21 @@ package struct ConnectionBook: Sendable {
             .max { $0.presenceRevision < $1.presenceRevision }?.presence
     }
 
+    /// The position after an event; nil if the log does not have the event.
+    func position(of number: UInt64) -> String? {
+        guard let first = events.first?.number, number >= first, number - first < events.count else {
+            return nil
+        }
+        return events[Int(number - first)].position
+    }
+
+    /// Whether a client's position belongs to this log. The checksum of a deleted event cannot be verified.
+    func has(_ position: String, of number: UInt64) -> Bool {
+        guard number <= lastEvent else { return false }
+        if position == String(number) { return true }
+        return self.position(of: number).map { $0 == position } ?? position.hasPrefix("\(number).")
+    }
+
     /// The oldest stored event with a higher number.
     func event(after number: UInt64) -> ConnectionEvent? {
         guard let first = events.first?.number, let last = events.last?.number, number < last else {

@@ -27,8 +27,8 @@ package struct ConnectionCursor: Sendable {
     ) {
         ordinal = record.ordinal
         pending = [ConnectionValue.connected(record)]
-        event = position.flatMap { UInt64($0) } ?? record.start
-        if position != nil, position != String(event) || event < record.start || event > book.lastEvent {
+        event = position.flatMap { UInt64($0.prefix { $0 != "." }) } ?? record.start
+        if let position, event < record.start || !book.has(position, of: event) {
             // The position belongs to other data, for example to the time before a backup was restored.
             event = book.lastEvent
             pending.append(ConnectionValue.gap)
@@ -40,9 +40,9 @@ package struct ConnectionCursor: Sendable {
     }
 
     /// The position to send with the next value.
-    package mutating func takePosition() -> String {
+    package mutating func takePosition(in book: ConnectionBook) -> String {
         reported = event
-        return String(event)
+        return book.position(of: event) ?? String(event)
     }
 
     package func hasPassed(_ number: UInt64) -> Bool { event >= number }

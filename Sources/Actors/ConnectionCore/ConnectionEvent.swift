@@ -35,10 +35,21 @@ package struct ConnectionEvent: Hashable, Sendable {
     }
 
     /// Consecutive within the log.
-    package var number: UInt64
-    package var content: Content
+    package let number: UInt64
+    package let content: Content
+    /// The position of a client that has passed this event. It has a checksum, because a restore of the
+    /// deployment gives the same number to another event.
+    let position: String
 
-    package init(number: UInt64, _ content: Content) { (self.number, self.content) = (number, content) }
+    package init(number: UInt64, _ content: Content) {
+        (self.number, self.content) = (number, content)
+        let checksum: UInt64 =
+            switch content {
+            case .value(let value, _): XXH64.hash(value.bytes)
+            case .closed(_, _, let ordinal, _): ordinal
+            }
+        position = "\(number).\(String(checksum & 0xFFF_FFFF, radix: 36))"
+    }
 
     /// An upper bound of the size in memory and in storage.
     package var byteCount: Int {

@@ -84,6 +84,18 @@ struct DeliveryTests {
         #expect(client.gaps == 1 && client.events.isEmpty)
     }
 
+    @Test func aPositionFromBeforeARestoreIsAGapAlthoughItsNumberExistsAgain() throws {
+        var room = Room()
+        var client = RoomClient(try room.join("a"), in: room)
+        var restored = room
+        try room.turn { try $0.send(event: "e", [0x31], to: .all) }
+        try client.read(&room)
+        for value: UInt8 in [0x32, 0x33] { try restored.turn { try $0.send(event: "e", [value], to: .all) } }
+        client.resume(in: restored)
+        try client.read(&restored)
+        #expect(client.gaps == 1 && client.events == ["1"])
+    }
+
     @Test func aLargePresenceArrivesInPartsAndAReaderFarBehindGetsANewSnapshot() throws {
         var room = Room()
         var slow = RoomClient(try room.join("slow"), in: room)

@@ -75,7 +75,7 @@ struct RoomClient {
     mutating func read(_ room: inout Room, limit: Int = .max) throws {
         for _ in 0..<limit {
             guard let bytes = cursor.next(in: room.book, &room.feed)?.bytes else { return }
-            (position, largestValue) = (cursor.takePosition(), max(largestValue, bytes.count))
+            (position, largestValue) = (cursor.takePosition(in: room.book), max(largestValue, bytes.count))
             let members = try JSONSlice.members(of: bytes.span)
             if members["type"]?.string(in: bytes.span) == "gap" { gaps += 1 }
             if let payload = members["payload"] { events.append(payload.payload(in: bytes.span).text) }

@@ -29,7 +29,9 @@ final class ConnectionGroup: @unchecked Sendable {
             (id, ordinal) = (record.id, record.ordinal)
         }
 
-        func send(_ value: Payload) { request.yield(.value(value, position: cursor.takePosition())) }
+        func send(_ value: Payload, _ book: ConnectionBook) {
+            request.yield(.value(value, position: cursor.takePosition(in: book)))
+        }
     }
 
     /// The pause between presence batches for each client that receives them. It bounds the share of the
@@ -114,7 +116,9 @@ final class ConnectionGroup: @unchecked Sendable {
     /// Sends the values that the reader lacks, as far as its credit allows.
     private func advance(_ reader: Reader) {
         if reader.isCaughtUp { reader.cursor.skip(through: delivered) }
-        while reader.output.hasCredit, let value = reader.cursor.next(in: book, &feed) { reader.send(value) }
+        while reader.output.hasCredit, let value = reader.cursor.next(in: book, &feed) {
+            reader.send(value, book)
+        }
         reader.isCaughtUp = reader.cursor.hasPassed(book.lastEvent)
     }
 
@@ -179,7 +183,7 @@ final class ConnectionGroup: @unchecked Sendable {
         grace.cancel(record.id)
         guard let reader = detach(record.ordinal), let reason = record.ending else { return }
         if reader.isCaughtUp { reader.cursor.skip(through: delivered) }
-        while let value = reader.cursor.nextEvent(in: book) { reader.send(value) }
+        while let value = reader.cursor.nextEvent(in: book) { reader.send(value, book) }
         reader.request.reply(.failure(reason.error))
     }
 
@@ -209,7 +213,7 @@ final class ConnectionGroup: @unchecked Sendable {
     private func send(signal value: Payload, to recipients: Recipients) {
         forEachReader(in: recipients) { reader in
             advance(reader)
-            if reader.output.hasCredit { reader.send(value) }
+            if reader.output.hasCredit { reader.send(value, book) }
         }
     }
 
