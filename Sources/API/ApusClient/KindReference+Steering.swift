@@ -57,6 +57,7 @@ extension KindReference {
             filter.statuses.isEmpty ? steering.usualStatuses : try filter.statuses.map(ActorFilter.status)
         var search = ActorSearch(try own(filter, fields: ["run"]))
         search.filter.statuses = Set(statuses)
+        let limited = steering.limited(to: search.filter.statuses)
         var report = SteeringReport()
         repeat {
             let document = try await connection.get(search.path)
@@ -66,7 +67,7 @@ extension KindReference {
                 let address = try actor.address
                 guard statuses.isEmpty || statuses.contains(actor.run?.status ?? "") else { continue }
                 do throws(ClientError) {
-                    let outcome = try await connection.steer(address, steering.limited(to: Set(statuses)))
+                    let outcome = try await connection.steer(address, limited)
                     if outcome.changed { report.changed += 1 } else { report.unchanged += 1 }
                     progress(address.key, .success(outcome))
                 } catch {

@@ -15,9 +15,6 @@ import WorkflowCore
 /// memory. Resuming, signals, presence and grace periods therefore wake no actor. The partition stores a
 /// marker for each of these actors, from which a new owner starts the grace periods of their connections.
 final class ConnectionHub {
-    /// The key of the hub's timer among the partition's actors. No record has this position.
-    static let timerID = ActorID(rawValue: .max)
-
     private unowned let partition: OwnedPartition
     private var groups: [ActorAddress: ConnectionGroup] = [:]
     /// Marked actors whose groups have not been loaded in this epoch; nil until the markers are read.
@@ -212,7 +209,7 @@ final class ConnectionHub {
         let next = [timers.next(), unloaded?.isEmpty == true ? nil : loadTime].compactMap { $0 }.min()
         guard let next, armed.map({ next < $0 }) ?? true else { return }
         armed = next
-        partition.timers.schedule(Self.timerID, at: next)
+        partition.timers.schedule(ComponentTimer.connections.id, at: next)
         if next <= shard.reading.wall.rawValue { shard.checkTimersSoon() }
     }
 

@@ -9,9 +9,6 @@ import TimeAndChance
 
 /// The limits whose keys hash to a partition. It stores their queues, and sends grants through the outbox.
 final class Limiter {
-    /// Identifies the limiter's timer among those of the partition's actors.
-    static let timerID = ActorID(rawValue: .max - 19)
-
     private unowned let log: OwnedPartition
     private let shard: Shard
     private(set) var queues: [ActorAddress: LimitQueue] = [:]
@@ -126,7 +123,7 @@ final class Limiter {
         armed = next
         // Partition time can be ahead of this node's clock after a failover.
         let (now, wall) = (now, shard.reading.wall.rawValue)
-        log.timers.schedule(Self.timerID, at: wall + (next - min(next, now)))
+        log.timers.schedule(ComponentTimer.limiter.id, at: wall + (next - min(next, now)))
         if next <= now { shard.checkTimersSoon() }
     }
 }

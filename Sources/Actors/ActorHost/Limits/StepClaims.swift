@@ -13,9 +13,6 @@ import WorkflowCore
 /// A slot cannot leak, because every claim that has one is in one of three phases. It waits for the node's
 /// capacity; or it is offered, and is removed unless its step starts soon; or its attempt runs in this epoch.
 final class StepClaims {
-    /// Identifies the timer for offers among those of the partition's actors.
-    static let timerID = ActorID(rawValue: .max - 20)
-    static let auditTimerID = ActorID(rawValue: .max - 21)
     /// How long a replay may take to reach the step of an offer.
     private static let offerMicros: UInt64 = 10_000_000
     private static let reviewMicros: UInt64 = 1_000_000
@@ -168,7 +165,8 @@ final class StepClaims {
     }
 
     private func scheduleReview() {
-        log.timers.schedule(Self.timerID, at: shard.reading.wall.rawValue + Self.reviewMicros)
+        log.timers.schedule(
+            ComponentTimer.claimOffers.id, at: shard.reading.wall.rawValue + Self.reviewMicros)
     }
 
     /// Repeats the offers that no step has taken.
@@ -226,7 +224,7 @@ final class StepClaims {
 
     private func scheduleAudit() {
         isAuditScheduled = true
-        log.timers.schedule(Self.auditTimerID, at: shard.reading.wall.rawValue + audit.delayMicros)
+        log.timers.schedule(ComponentTimer.claimAudit.id, at: shard.reading.wall.rawValue + audit.delayMicros)
     }
 
     /// Asks the limits whether they still have the waiting steps.

@@ -13,7 +13,6 @@ import WorkflowCore
 /// A call is stored with the partition until it has a response, so it does not block its stream. A new owner
 /// repeats it as a client would, and committed turns do not run again (A13).
 final class StoredCalls {
-    static let timerID = ActorID(rawValue: .max - 22)
     private static let retryMicros: UInt64 = 1_000_000
 
     private unowned let log: OwnedPartition
@@ -157,7 +156,8 @@ final class StoredCalls {
         }
         if case .failure(let error) = result, error == .moved || error == .overloaded {
             if retries.isEmpty {
-                log.timers.schedule(Self.timerID, at: shard.reading.wall.rawValue + Self.retryMicros)
+                log.timers.schedule(
+                    ComponentTimer.storedCalls.id, at: shard.reading.wall.rawValue + Self.retryMicros)
             }
             return retries.append((message, place.source, place.number))
         }

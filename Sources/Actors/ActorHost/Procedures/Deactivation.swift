@@ -144,10 +144,7 @@ struct Deactivation: ActorProcedure {
     /// Fails the clients that wait for replies of a parked actor. Calls of other runs wait for the release.
     func rejectSenders(_ rejection: ActorError) {
         actor.whenCommitted {
-            for sender in actor.slot.queue.takeSenders() {
-                if log.calls.suspend(sender.request) { continue }
-                sender.request.reply(.failure(rejection.noting(pendingMessage: sender.message)))
-            }
+            actor.slot.queue.failSenders(rejection, isPending: { _ in true }, unless: log.calls.suspend)
         }
     }
 

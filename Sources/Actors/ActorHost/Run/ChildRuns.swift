@@ -8,8 +8,9 @@ import WorkflowCore
 
 /// Starts child runs, and cancels those that end with this run.
 struct ChildRuns {
-    /// The call that starts a child, and whether the history has that call and its response.
-    private typealias Start = (call: OutgoingCall, isReplay: Bool, wasAnswered: Bool)
+    /// How much of the call that starts a child is already in the history.
+    private enum Progress { case new, sent, answered }
+    private typealias Start = (call: OutgoingCall, progress: Progress)
 
     let run: RunContext
 
@@ -22,7 +23,7 @@ struct ChildRuns {
             prepared = try await inOpenRun(scope) { prepare(start, name, in: scope, endsWithParent) }
             if prepared == nil { try await makeRoom(in: scope) }
         }
-        guard let (call, isReplay, wasAnswered) = prepared else { return }
+        guard let (call, progress) = prepared else { return }
         let isOwn: Bool
         do {
             isOwn =
@@ -37,8 +38,8 @@ struct ChildRuns {
             // An actor that already existed is not this run's child.
             guard isOwn else { return run.state.core.stopExpecting(child: child) }
             // A replay also passes children that were forgotten because they had ended.
-            let isLinked = wasAnswered && run.host.formatVersion >= .v3
-            if !run.state.core.adopt(child: child, isKnownLinked: isLinked), !isReplay {
+            let isLinked = progress == .answered && run.host.formatVersion >= .v3
+            if !run.state.core.adopt(child: child, isKnownLinked: isLinked), progress == .new {
                 run.stall(Self.tooManyChildren)
             }
         }
@@ -50,18 +51,18 @@ struct ChildRuns {
     ) -> Start? {
         if let node = run.state.core.history.node(named: name, in: scope) {
             guard case .call(_, _, .answered)? = run.state.core.history.recorded(at: node) else {
-                return (start, true, false)
+                return (start, .sent)
             }
-            return (start, true, true)
+            return (start, .answered)
         }
-        if run.state.core.history.isReplayOnly(scope) { return (start, true, false) }
+        if run.state.core.history.isReplayOnly(scope) { return (start, .sent) }
         guard !endsWithParent || run.state.core.hasRoom(for: start.target.description) else { return nil }
-        guard run.host.formatVersion >= .v3 else { return (start, false, false) }
+        guard run.host.formatVersion >= .v3 else { return (start, .new) }
         if endsWithParent { run.state.core.expect(child: start.target.description) }
         var call = start
         call.action = ChildCall.action
         call.input = ChildCall(.start(input: start.input), from: link(name, in: scope)).encoded()
-        return (call, false, false)
+        return (call, .new)
     }
 
     /// Returns the operations that cancel the children which end with this run.

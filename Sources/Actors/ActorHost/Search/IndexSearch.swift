@@ -75,7 +75,7 @@ struct IndexSearch {
         var selections = filter.selections(statuses: statuses)
         if filter.restrictsKeys, selections.isEmpty { selections = [filter.keyRanges] }
         let ordered = counter == nil ? filter.ranges(orderedBy: page.sort.field, statuses: statuses) : nil
-        if let ordered, filter.isNarrowest(orderedBy: page.sort.field, statuses: statuses) {
+        if let ordered, filter.isNarrowest(page.sort.field, among: selections, statuses: statuses) {
             return try scan(ordered, index, filter)
         }
         // Reading all m candidates costs m entries. An ordered scan skips about total / m entries for each

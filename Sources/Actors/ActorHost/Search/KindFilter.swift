@@ -110,10 +110,9 @@ struct KindFilter {
 
     /// Whether no selection has fewer candidates than the ordered ranges. Those of `since` are separate for
     /// each status, so they select by both.
-    func isNarrowest(orderedBy field: ActorSort.Field, statuses: [String]) -> Bool {
+    func isNarrowest(_ field: ActorSort.Field, among selections: [[IndexRange]], statuses: [String]) -> Bool {
         guard field == .since, !restrictsKeys else { return false }
-        return selections(statuses: statuses).allSatisfy(
-            [sinceRanges(statuses), statusRanges(statuses)].contains)
+        return selections.allSatisfy([sinceRanges(statuses), statusRanges(statuses)].contains)
     }
 
     var keyRanges: [IndexRange] { withinKeys([.keys(of: kind)]) }

@@ -34,7 +34,7 @@ final class GracefulStop {
         }
         for slot in shard.partitions.values.flatMap(\.actors.allSlots).sorted(by: { $0.address < $1.address })
         {
-            slot.queue.failSenders(.stopping) { _ in true }
+            slot.queue.failSenders(.stopping, isPending: { _ in true })
             slot.queue.endRun(.failure(.stopping))
             slot.queue.failUnstarted(.stopping)
             for work in exchange(&slot.queue.afterUnload, with: []) { work() }

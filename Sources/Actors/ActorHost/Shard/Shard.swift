@@ -148,19 +148,11 @@ final class Shard: @unchecked Sendable {
             guard let log = partitions[key.partition] else { continue }
             if key.actor == .partition {
                 if log.isServing { log.outbox.timerFired() } else { log.catchUp() }
-            } else if key.actor == ConnectionHub.timerID {
-                if log.isServing { log.connections.timerFired() }
             } else if log.isServing {
                 if let actor = log.actors[key.actor] {
                     actor.timerFired()
-                } else if key.actor == Limiter.timerID {
-                    log.limiter.timerFired()
-                } else if key.actor == StepClaims.timerID {
-                    log.claims.timerFired()
-                } else if key.actor == StepClaims.auditTimerID {
-                    log.claims.auditTimerFired()
-                } else if key.actor == StoredCalls.timerID {
-                    log.calls.timerFired()
+                } else if let timer = ComponentTimer(rawValue: key.actor.rawValue) {
+                    timer.fire(in: log)
                 } else {
                     log.actors.wake(key.actor)
                 }

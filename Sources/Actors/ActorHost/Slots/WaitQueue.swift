@@ -99,9 +99,14 @@ final class WaitQueue {
     func takeSenders(of message: UInt64) -> [Sender] { senders?.take(of: message) ?? [] }
     func takeSenders(timedOutAt time: UInt64) -> [Sender] { senders?.take(timedOutAt: time) ?? [] }
 
-    /// - Parameter isPending: whether a message can still be processed, which its sender must know.
-    func failSenders(_ error: ActorError, isPending: (UInt64) -> Bool = { _ in false }) {
-        for sender in takeSenders() {
+    /// - Parameters:
+    ///   - isPending: whether a message can still be processed, which its sender must know.
+    ///   - takesOver: returns true if it will answer the request instead.
+    func failSenders(
+        _ error: ActorError, isPending: (UInt64) -> Bool = { _ in false },
+        unless takesOver: (ShardRequest) -> Bool = { _ in false }
+    ) {
+        for sender in takeSenders() where !takesOver(sender.request) {
             let pending = isPending(sender.message) ? sender.message : nil
             sender.request.reply(.failure(error.noting(pendingMessage: pending)))
         }
