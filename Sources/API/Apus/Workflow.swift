@@ -80,6 +80,12 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         return Double.random(in: 0..<1, using: &generator)
     }
 
+    /// Makes the idempotency keys and random numbers that follow depend on a recorded result, which can be
+    /// different after a restore. Nothing is recorded.
+    package func deriveKeys(from result: String) async throws {
+        try await driver.digest(Array(result.utf8), in: scope)
+    }
+
     private mutating func nextGenerator() -> SplitMix64 {
         chances += 1
         let run = driver.inputDigest(in: branch).qualifying(driver.runName)

@@ -44,6 +44,11 @@ extension WorkflowCore {
         setInputDigest(digest, at: node.index)
     }
 
+    /// Adds a value that decides what the following steps do. Every replay must add it again.
+    public mutating func digest(_ bytes: [UInt8], in scope: Node) {
+        setInputDigest(inputDigest(in: branch(of: scope)).adding(bytes), at: scope.index)
+    }
+
     /// Adds the messages of finished branches to the digest of the code that continues after their fork.
     public mutating func digest(branches: [Node], at fork: Node) {
         let before = inputDigest(in: branch(of: fork))

@@ -202,6 +202,31 @@ struct ChatTests {
         #expect(exchange.answer.text == "Unsure.")
     }
 
+    @Test("A restart does not double a prompt from the queue")
+    func restartDuringQueuedPrompt() async throws {
+        let node = try await TestNode(model: ScriptedModel { _ in .call("refund", ["value": 100]) })
+        try await node.chat.send(Prompt("Go"), to: \.prompts)
+        try await node.settle()
+        try await node.chat.steer(.restart(input: nil))
+        try await node.settle()
+        #expect(try await node.chat.transcript(nil).map(\.prompt) == ["Go"])
+    }
+
+    @Test("A step that exceeds the context window is summarized for the next prompt")
+    func hugeStep() async throws {
+        let argument = String(repeating: "x", count: 4_000)
+        let model = ScriptedModel { request in
+            let parts = request.messages.flatMap { [$0.text] + $0.toolCalls.map(\.arguments) }
+            if parts.joined().utf8.count > 20_000 { throw ModelError(.contextTooLong, "long", status: 400) }
+            guard request.messages.last?.text == "Go" else { return .text("Short.") }
+            let call = ScriptedModel.Reply.call("weather", ["city": RawJSON(stringLiteral: argument)])
+            return (1..<10).reduce(call) { calls, _ in calls + call }
+        }
+        let node = try await TestNode(model: model)
+        #expect(try await node.ask("Go").answer.status == .failed)
+        #expect(try await node.ask("Hello").answer.status == .completed)
+    }
+
     @Test("After a restart, a queued prompt is followed to its answer")
     func followAfterRestart() async throws {
         let model = ScriptedModel(.call("refund", ["value": 100]), .text("Paid."), .text("Second."))

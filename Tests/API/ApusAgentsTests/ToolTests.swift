@@ -80,12 +80,36 @@ struct ToolTests {
 
         for (id, code) in [
             (ids[0], "approval_closed"), ("call-9-9-9", "unknown_approval"), ("x", "unknown_approval"),
+            // The ID that a call in the same place had before a restore.
+            (ids[0] + "0", "unknown_approval"), ("call-1-1-0", "unknown_approval"),
         ] {
             let error = await #expect(throws: ActorError.self) {
                 try await node.chat.approve(Approval(id: id, approved: true))
             }
             #expect(error?.code == code)
         }
+    }
+
+    @Test("A rollback of the run does not compensate a call whose result is stored")
+    func rollbackBesideFinishedCall() async throws {
+        let calls = ScriptedModel.Reply.call("refund", ["value": 1]) + .call("refund", ["value": 200])
+        let effects = Effects()
+        let node = try await TestNode(model: ScriptedModel(calls)) { $0.effects = effects }
+        #expect(try await node.ask("Go").toolUses.map(\.state) == [.succeeded, .awaitingApproval])
+        try await node.chat.steer(.cancel(undoing: true))
+        try await node.settle()
+        #expect([effects.count("pay"), effects.count("unpay")] == [1, 0])
+    }
+
+    @Test("At the same place in a run, as after a restore, only the same call has the same idempotency key")
+    func keys() async throws {
+        let effects = Effects()
+        for cents in [1, 2, 1] {
+            let model = ScriptedModel(
+                .call("refund", ["value": RawJSON(integerLiteral: cents)]), .text("Paid."))
+            try await TestNode(model: model) { $0.effects = effects }.ask(Prompt("Go", id: "m"))
+        }
+        #expect(effects.count("pay") == 2)
     }
 
     @Test("mayDecide rejects a caller's approval")

@@ -45,7 +45,8 @@ enum AgentSchema {
             PRIMARY KEY (exchange, position));
         CREATE TABLE agent_calls (
             exchange INTEGER NOT NULL, position INTEGER NOT NULL, place INTEGER NOT NULL,
-            state TEXT NOT NULL, approved INTEGER, output TEXT, PRIMARY KEY (exchange, position, place));
+            state TEXT NOT NULL, approved INTEGER, output TEXT, tag TEXT NOT NULL,
+            PRIMARY KEY (exchange, position, place));
         CREATE TABLE agent_summaries (
             exchange INTEGER NOT NULL, position INTEGER NOT NULL, text TEXT NOT NULL,
             PRIMARY KEY (exchange, position))

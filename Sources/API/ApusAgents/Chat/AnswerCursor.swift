@@ -25,6 +25,8 @@ struct AnswerCursor {
     let step: MessageKey
     private var shown: [Exchange.Part] = []
     private var hasStarted = false
+    /// The tag of the attempt that is streaming.
+    private var tag = ""
     /// Whether `shown` is the stored message, which makes the remaining deltas obsolete.
     private var isStored = false
 
@@ -46,12 +48,13 @@ struct AnswerCursor {
         case .reasoning(let text):
             shown.merge(.reasoning(text: text))
             return start() + [.reasoning(delta: text)]
-        case .callStart(let place, let name):
-            let id = CallKey(message: step, place: place).id
+        case .callStart(let place, let name, let tag):
+            self.tag = tag
+            let id = CallKey(message: step, place: place).publicID(tag: tag)
             shown.append(Self.draft(id, name))
             return start() + [.toolStart(id: id, name: name)]
         case .callArguments(let place, let text):
-            let id = CallKey(message: step, place: place).id
+            let id = CallKey(message: step, place: place).publicID(tag: tag)
             // The start of the call is missing if the stream was trimmed.
             return shown.toolUses.contains { $0.id == id } ? [.toolArguments(id: id, delta: text)] : []
         case .reset: return reset()

@@ -16,6 +16,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
 
         var response: ModelResponse
         var treatments: [Treatment]
+        var tag: String
 
         func calls(in step: MessageKey) -> [PendingCall] {
             zip(response.message.toolCalls, treatments).enumerated().map { place, pair in
@@ -76,7 +77,6 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             guard case .finished(let calls) = outcome else { return .done(false) }
             guard !calls.isEmpty else { return .done(true) }
             try await CallRunner(toolbox: toolbox, watchesForStop: true).run(calls, in: &loop)
-            try await loop.rollbackCheckpoint("results-stored")
             return .again
         }
     }
@@ -132,7 +132,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     Reply.Treatment(
                         needsApproval: toolbox.needsApproval($0), isWorkflow: toolbox.isWorkflow($0))
                 }
-                return Reply(response: response, treatments: treatments)
+                return Reply(response: response, treatments: treatments, tag: writer.tag)
             }, commit: { [self] turn, reply in try store(reply, at: key, in: &turn) })
     }
 
@@ -153,7 +153,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             try turn.db.execute(
                 """
                 INSERT INTO agent_calls \
-                VALUES (\(exchange), \(key.position), \(place), \(state), NULL, \(output))
+                VALUES (\(exchange), \(key.position), \(place), \(state), NULL, \(output), \(reply.tag))
                 """
             )
         }

@@ -37,6 +37,8 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         try await toolbox.run(site, in: &workflow) { [watchesForStop] scope, work in
             watchesForStop ? try await Self.runUntilStopped(key, work, &scope) : try await work(&scope)
         }
+        // The stored result is final, even if the run is rolled back while other calls continue.
+        if pending.isWorkflow { try await workflow.rollbackCheckpoint("result-stored") }
     }
 
     /// Waits until the call's row no longer awaits approval. A signal alone decides nothing.

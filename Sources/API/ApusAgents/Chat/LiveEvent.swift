@@ -9,7 +9,7 @@ import Synchronization
 enum LiveEvent: Codable, Sendable {
     case text(text: String)
     case reasoning(text: String)
-    case callStart(place: Int, name: String)
+    case callStart(place: Int, name: String, tag: String)
     case callArguments(place: Int, text: String)
     /// A new attempt replaces the earlier output.
     case reset
@@ -29,6 +29,8 @@ final class LiveWriter: Sendable {
     /// Keeps each value below the size limit of a stream, even if every byte needs an escape sequence.
     private static let pieceBytesMax = 32 << 10
 
+    /// A random value in the public IDs of this attempt's tool calls.
+    let tag = String(UInt32.random(in: 1 << 28 ... .max), radix: 16)
     private let stream: DurableStream<LiveEvent>
     private let callIDs = Mutex<[String]>([])
 
@@ -48,7 +50,7 @@ final class LiveWriter: Sendable {
                 ids.append(id)
                 return ids.count - 1
             }
-            return [.callStart(place: place, name: name.clipped(to: 256))]
+            return [.callStart(place: place, name: name.clipped(to: 256), tag: tag)]
         case .toolCallArguments(let id, let text):
             guard let place = callIDs.withLock({ $0.lastIndex(of: id) }) else { return [] }
             return text.pieces(bytesMax: Self.pieceBytesMax).map { .callArguments(place: place, text: $0) }

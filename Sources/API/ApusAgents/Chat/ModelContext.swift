@@ -36,6 +36,7 @@ struct ModelContext {
 
     /// The limit for each message or tool result in a request for a summary.
     private static let excerptBytesMax = 16 << 10
+    private static let excerptBytesMin = 256
 
     private let summary: Summary?
     /// The current prompt, if the summary covers it. The model always receives its exact words.
@@ -93,7 +94,9 @@ struct ModelContext {
         var text = summary.map { "Summary of the earlier conversation:\n\($0.text)\n\n" } ?? ""
         var lastCovered = first.key
         for stored in older {
-            let excerpt = Self.excerpt(of: stored)
+            // The first message is always included, so it must fit even if it has many calls.
+            let room = stored.key == first.key ? 4 * thresholdTokens - text.utf8.count : .max
+            let excerpt = Self.excerpt(of: stored, bytesMax: room)
             let size = estimatedTokens(bytes: text.utf8.count + excerpt.utf8.count)
             guard stored.key == first.key || size <= thresholdTokens else { break }
             text += excerpt
@@ -103,11 +106,12 @@ struct ModelContext {
     }
 
     /// Renders a message as plain text, so that the request needs no tool definitions.
-    private static func excerpt(of stored: StoredMessage) -> String {
-        var lines = ["\(stored.message.role): \(stored.message.text.clipped(to: excerptBytesMax))"]
+    private static func excerpt(of stored: StoredMessage, bytesMax: Int) -> String {
+        let limit = min(max(bytesMax / (1 + 2 * stored.calls.count), excerptBytesMin), excerptBytesMax)
+        var lines = ["\(stored.message.role): \(stored.message.text.clipped(to: limit))"]
         for (call, row) in stored.calls {
-            lines.append("tool call \(call.name): \(call.arguments.clipped(to: excerptBytesMax))")
-            lines.append("tool \(row.state): \((row.output ?? "").clipped(to: excerptBytesMax))")
+            lines.append("tool call \(call.name): \(call.arguments.clipped(to: limit))")
+            lines.append("tool \(row.state): \((row.output ?? "").clipped(to: limit))")
         }
         return lines.joined(separator: "\n") + "\n\n"
     }

@@ -15,17 +15,21 @@ struct CallKey: Hashable, Codable, Sendable {
 
     var id: String { "call-\(message.exchange)-\(message.position)-\(place)" }
 
+    /// The ID that clients see. After a restore, another response can have the same place, but not the tag.
+    func publicID(tag: String) -> String { "\(id)-\(tag)" }
+
     var condition: SQL {
         "exchange = \(message.exchange) AND position = \(message.position) AND place = \(place)"
     }
 }
 
 extension CallKey {
-    init?(id: String) {
-        let numbers = id.split(separator: "-").compactMap { Int($0) }
+    /// Reads the place from a call's public ID, without verifying the tag.
+    init?(publicID: String) {
+        let numbers = publicID.split(separator: "-").dropLast().compactMap { Int($0) }
         guard numbers.count == 3 else { return nil }
         self.init(message: MessageKey(exchange: numbers[0], position: numbers[1]), place: numbers[2])
-        guard self.id == id else { return nil }
+        guard publicID.hasPrefix(id) else { return nil }
     }
 }
 
@@ -59,12 +63,14 @@ struct CallRow: Decodable, Sendable {
     var state: ToolUse.State
     var approved: Bool?
     var output: String?
+    /// Identifies the model response that made the call.
+    var tag: String
 
     var key: CallKey { CallKey(message: MessageKey(exchange: exchange, position: position), place: place) }
 
     static func query(where condition: SQL) -> SQL {
         """
-        SELECT exchange, position, place, state, approved, output FROM agent_calls WHERE \(condition)
+        SELECT exchange, position, place, state, approved, output, tag FROM agent_calls WHERE \(condition)
         ORDER BY exchange, position, place
         """
     }
@@ -124,7 +130,8 @@ struct StoredMessage: Sendable {
             case .toolCall(let call):
                 guard let row = rows.next() else { continue }
                 let use = ToolUse(
-                    id: row.key.id, name: call.name, arguments: call.arguments, state: row.state,
+                    id: row.key.publicID(tag: row.tag), name: call.name, arguments: call.arguments,
+                    state: row.state,
                     isApproved: row.approved, output: row.output)
                 parts.append(.tool(use: use))
             case .toolResult, .opaque: continue

@@ -85,7 +85,7 @@ extension Turn where Definition: ChatAgent {
     }
 
     func toolUse(_ id: String) throws -> (key: CallKey, use: ToolUse) {
-        guard let key = CallKey(id: id), try AgentSchema.chat.exists(in: db),
+        guard let key = CallKey(publicID: id), try AgentSchema.chat.exists(in: db),
             let uses = try Transcript(db: db).message(key.message)?.visibleParts.toolUses,
             let use = uses.first(where: { $0.id == id })
         else { throw ActorError("unknown_approval", "the chat has no tool call \"\(id.prefix(100))\"") }

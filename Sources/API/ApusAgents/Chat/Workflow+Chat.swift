@@ -62,7 +62,11 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
 
     func handleMessage(_ workflow: inout Workflow<Definition>) async throws {
         switch try await workflow.next("wait", from: \.chat.prompts, \.chat.signals) {
-        case .first(let message): try await message.complete(try await answer(message.body, &workflow))
+        case .first(let message):
+            var prompt = message.body
+            // A restarted run takes the message again, and must recognize its prompt.
+            if prompt.id == nil { prompt.id = "message-\(message.number)" }
+            try await message.complete(try await answer(prompt, &workflow))
         case .second: try await answerOldest(&workflow)
         }
     }

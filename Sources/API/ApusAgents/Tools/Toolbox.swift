@@ -67,6 +67,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         supervisor: Supervisor = { try await $1(&$0) }
     ) async throws -> ToolOutput {
         let (call, endDelegation) = (site.call, functions[site.call.name]?.endDelegation)
+        try await workflow.deriveKeys(from: "\(call.name) \(call.arguments)")
         var prepared = site
         if endDelegation != nil { prepared.delegationID = "\(workflow.uuid())" }
         let site = prepared

@@ -37,7 +37,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
             return stream(try await reader.exchange(id: id))
         case .decide(let approvals):
             try await reader.context.decide(approvals)
-            guard let step = approvals.last.flatMap({ CallKey(id: $0.id) })?.message,
+            guard let step = approvals.last.flatMap({ CallKey(publicID: $0.id) })?.message,
                 let row = try await reader.exchanges(ExchangeRow.query(where: "number = \(step.exchange)"))
                     .first
             else { return ActorHTTPResponse(status: .noContent) }

@@ -140,6 +140,14 @@ struct ScopeRunner {
         return version
     }
 
+    /// Makes the keys and random numbers of the following operations depend on these bytes.
+    func digest(_ bytes: [UInt8], in scope: Node) throws {
+        try run.requireOpen(scope)
+        guard run.host.formatVersion >= .v3 else { return }
+        run.state.core.history.digest(bytes, in: scope)
+        run.publishPosition(at: scope)
+    }
+
     func leaveOut(_ name: String, _ kind: OperationKind, in scope: Node) throws {
         try run.requireOpen(scope)
         do throws(Divergence) { try run.state.core.history.leaveOut(name, kind, in: scope) } catch {

@@ -112,6 +112,10 @@ final class WorkflowDriver: RunDriver {
         try await run.operation { try self.run.compensations.checkpoint(name, in: scope, $0) }
     }
 
+    @concurrent func digest(_ bytes: [UInt8], in scope: Node) async throws {
+        try await run.immediately { try self.scopes.digest(bytes, in: scope) }
+    }
+
     @concurrent func version(_ name: String, in scope: Node, latest: UInt64) async throws -> UInt64 {
         try await run.immediately { try self.scopes.version(name, in: scope, latest: latest) }
     }
