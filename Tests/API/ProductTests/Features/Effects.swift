@@ -8,6 +8,8 @@ struct Effects: Feature {
     private var firstEffect = 0
     /// The indexes of the service calls before which an operator asked to repeat work under new keys.
     private var resets: [Int] = []
+    /// The indexes of the service calls before which the actor alone was restored.
+    private var actorRestores: [Int] = []
     /// The calls that the last rewind or restart interrupted, until a check has verified them.
     private var interrupted: [MockServices.Effect] = []
     /// The keys of the compensations of those calls. A rewind deletes them with the rest of the history.
@@ -81,6 +83,9 @@ struct Effects: Feature {
             guard let previous = all[..<index].lastIndex(where: { $0.work == effect.work }),
                 !resets.contains(where: { isAmbiguous || (previous < $0 && $0 <= index) })
             else { continue }
+            // A job moves to an earlier iteration if the restore has reverted a job before it.
+            let isRestored = actorRestores.contains { previous < $0 && $0 <= index }
+            if isRestored, all[previous].path != effect.path { continue }
             try verify(
                 all[previous].key == effect.key, "a repeated effect keeps its idempotency key",
                 "\(effect.work) has \(all[previous].key), then \(effect.key)")
@@ -118,6 +123,7 @@ struct Effects: Feature {
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         firstEffect = actor.world.effectsBeforeLine.count
+        if scope == .actor { actorRestores.append(firstEffect) }
         // Undoing a reset brings older keys back, and a lost approval or stop changes the keys of later jobs.
         if resets != backup.resets || actor.model(of: Approvals.self).isUsed { resets.append(firstEffect) }
         (interrupted, cancellation) = ([], backup.cancellation)

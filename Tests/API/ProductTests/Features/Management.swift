@@ -5,6 +5,8 @@ struct Management: Feature {
     enum Operation: Codable {
         case pause, resume, recover, restart, park, release, destroy
         case cancel(rollback: Bool)
+        /// A command whose `ifStatus` does not match the run.
+        case outdated(command: String)
         /// Rewinds to the entry that is this far from the end of the history, after a preview.
         case rewind(entriesBack: Int)
     }
@@ -23,6 +25,7 @@ struct Management: Feature {
         return dice.pick([
             .pause, .resume, .resume, .recover, .restart, .park, .release, .release, .destroy,
             .cancel(rollback: true), .cancel(rollback: false), rewind, rewind,
+            .outdated(command: dice.pick(["cancel", "restart", "pause", "park"])),
         ])
     }
 
@@ -33,6 +36,9 @@ struct Management: Feature {
         case .pause: try await change(actor, by: "pause", to: "paused")
         case .resume: try await actor.command("resume")
         case .recover: try await actor.command("recover")
+        case .outdated(let name):
+            let response = try await actor.command(name, #"{"ifStatus":["quarantined"]}"#)
+            try verify(!response.changed, "a command for another status changes nothing", "\(response)")
         case .park:
             if try await actor.command("park").changed { actor.isParked = true }
         case .release:

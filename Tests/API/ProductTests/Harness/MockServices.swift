@@ -16,6 +16,8 @@ final class MockServices: Sendable {
         /// Identifies the piece of work. Retries have the same value.
         let work: String
         let key: String
+        /// The step's path in the history.
+        let path: String
         let compensation: Compensation
         let process: Int
         var outcome = Outcome.inFlight
@@ -120,6 +122,7 @@ struct ServiceClient: Sendable {
         try await services.perform(
             MockServices.Effect(
                 actor: String(attempt.actor.dropFirst("subject/".count)), step: step, work: work,
-                key: attempt.idempotencyKey, compensation: compensation, process: process))
+                key: attempt.idempotencyKey, path: attempt.step, compensation: compensation, process: process)
+        )
     }
 }

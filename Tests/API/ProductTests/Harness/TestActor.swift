@@ -47,12 +47,12 @@ struct TestActor {
     /// Whether an action can run. An action must not create an actor that needs an input.
     var acceptsActions: Bool { !isParked && (exists || ActorKeys.workers.contains(key)) }
 
-    /// Restores the models of all features.
     /// The actor's model of another feature, as it was before the current line.
     func model<F: Feature>(of type: F.Type) -> F {
         world.models[key]?.features.lazy.compactMap { $0 as? F }.first ?? F()
     }
 
+    /// Restores the models of all features.
     func restoreModel(from backup: ActorModel, _ scope: RestoreScope) {
         func restored<F: Feature>(_ current: F, _ saved: any Feature) -> any Feature {
             var feature = current
