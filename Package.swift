@@ -336,7 +336,7 @@ let package = Package(
             [
                 "ApusClient", "ApusClientTLS", "ApusHTTP", crypto,
                 "HTTPRequests", "ClientProtocol", "SQLValues", "SQLiteDriver", "PartitionStore",
-                "DurableFiles", "WorkflowCore", "AccessCore", "DeclaredTypes", arguments,
+                "DurableFiles", "MailboxCore", "WorkflowCore", "AccessCore", "DeclaredTypes", arguments,
             ] + nio),
         program(
             "LoadVerifier", in: "Tools",

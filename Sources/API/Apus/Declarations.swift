@@ -26,7 +26,7 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     ///     took it throws before completing it. After the last attempt, a waiting sender receives the error.
     ///   - visibility: The delay before a message is redelivered.
     ///   - deadLetter: The name of a queue with the same body type that receives messages with no attempts
-    ///     left. If that queue is full, the message is logged and dropped.
+    ///     left, even if it is full. Its `retention` limits how long they stay.
     ///   - retention: The maximum time that a message waits. An older message is dropped when the queue is
     ///     next used, and a waiting sender receives `queue.message_expired`. The default is no limit.
     public init(

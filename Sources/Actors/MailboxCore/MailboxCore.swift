@@ -34,12 +34,13 @@ public struct MailboxCore: Sendable {
     /// - Returns: nil if the queue holds `capacity` messages.
     public mutating func enqueue(
         _ body: [UInt8], to queue: String, capacity: Int, at time: UInt64, requester: [UInt8]?,
-        visibleAt: UInt64 = 0, priority: UInt8 = 0, keyHash: UInt64 = 0, sender: [UInt8]? = nil
+        visibleAt: UInt64 = 0, priority: UInt8 = 0, keyHash: UInt64 = 0, sender: [UInt8]? = nil,
+        origin: UInt64? = nil
     ) -> QueuedMessage? {
         guard count(in: queue) < capacity else { return nil }
         let message = QueuedMessage(
             number: nextNumber, queue: queue, body: body, enqueuedAt: time, requester: requester,
-            visibleAt: visibleAt, priority: priority, keyHash: keyHash, sender: sender)
+            visibleAt: visibleAt, priority: priority, keyHash: keyHash, sender: sender, origin: origin)
         nextNumber += 1
         queues[queue, default: MessageQueue()].insert(message)
         return message
@@ -56,6 +57,13 @@ public struct MailboxCore: Sendable {
     /// The ready and the delayed messages of a queue, in the order of their numbers.
     public func messages(in name: String) -> [QueuedMessage] {
         queues[name].map { (Array($0.hidden) + $0.ready).sorted { $0.number < $1.number } } ?? []
+    }
+
+    /// The messages that have moved to a dead-letter queue or back, with their origins, in no order.
+    public var movedMessages: [(number: UInt64, origin: UInt64)] {
+        queues.values.flatMap { Array($0.hidden) + $0.ready }.compactMap { message in
+            message.origin.map { (message.number, $0) }
+        }
     }
 
     /// Makes the delayed messages of a queue ready whose time has come.

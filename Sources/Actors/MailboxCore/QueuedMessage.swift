@@ -1,10 +1,15 @@
+import ApusIdentifiers
 import ByteCoding
 
 /// A message that waits in a queue of an actor.
 public struct QueuedMessage: Hashable, Sendable {
     /// Version 1 has neither time, priority nor delivery; a message that needs none of them is still written
-    /// so. Version 3 adds the hash of the sender's key, and version 4 the sender's request context.
-    public static let version: UInt8 = 4
+    /// so. Version 3 adds the hash of the sender's key, version 4 the sender's request context, and version
+    /// 5 the origin.
+    public static let version: UInt8 = 5
+    /// Numbers derive from the log position, so that they never repeat at an address. This many numbers lie
+    /// between two positions.
+    public static let numbersPerRecord = 1 << 10
 
     /// Its place in the order of arrival over all queues of the actor; its identifier in storage.
     public var number: UInt64
@@ -24,12 +29,20 @@ public struct QueuedMessage: Hashable, Sendable {
     public var keyHash: UInt64
     /// The encoded `RequestContext` of the client that sent it; nil if there is none.
     public var sender: [UInt8]?
+    /// The number that it had before it first moved to a dead-letter queue or back; nil if it never moved.
+    public var origin: UInt64?
+
+    /// The highest message number in the records up to a position.
+    public static func lastNumber(at position: LogPosition) -> UInt64 {
+        (position.rawValue + 1) &* UInt64(numbersPerRecord)
+    }
 
     public init(
         number: UInt64, queue: String, body: [UInt8], enqueuedAt: UInt64, requester: [UInt8]?,
         visibleAt: UInt64 = 0, priority: UInt8 = 0, delivery: UInt64 = 1, keyHash: UInt64 = 0,
-        sender: [UInt8]? = nil
+        sender: [UInt8]? = nil, origin: UInt64? = nil
     ) {
+        self.origin = origin
         self.sender = sender
         self.keyHash = keyHash
         self.number = number
@@ -51,7 +64,7 @@ public struct QueuedMessage: Hashable, Sendable {
 
     public func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + 48)
-        let version: UInt8 = sender != nil ? 4 : keyHash != 0 ? 3 : isPlain ? 1 : 2
+        let version: UInt8 = origin != nil ? 5 : sender != nil ? 4 : keyHash != 0 ? 3 : isPlain ? 1 : 2
         writer.byte(version)
         writer.varint(number)
         writer.string(queue)
@@ -64,7 +77,12 @@ public struct QueuedMessage: Hashable, Sendable {
             writer.varint(delivery)
         }
         if version > 2 { writer.fixed(keyHash) }
-        if let sender { writer.blob(sender) }
+        if let origin {
+            writer.optional(sender) { $0.blob($1) }
+            writer.varint(origin)
+        } else if let sender {
+            writer.blob(sender)
+        }
         return writer.bytes
     }
 
@@ -87,7 +105,11 @@ public struct QueuedMessage: Hashable, Sendable {
             message.delivery = try reader.varint()
         }
         if version > 2 { message.keyHash = try reader.fixed() }
-        if version > 3 { message.sender = try reader.blob() }
+        if version == 4 { message.sender = try reader.blob() }
+        if version > 4 {
+            message.sender = try reader.optional { reader throws(WireError) in try reader.blob() }
+            message.origin = try reader.varint()
+        }
         try reader.finish()
         return message
     }

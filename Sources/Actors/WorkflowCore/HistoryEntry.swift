@@ -37,11 +37,14 @@ public struct TakenMessage: Hashable, Sendable {
     public var keyHash: UInt64
     /// The encoded `RequestContext` of the client that sent it; nil if there is none.
     public var sender: [UInt8]?
+    /// The number that it had before it first moved to a dead-letter queue or back; nil if it never moved.
+    public var origin: UInt64?
 
     public init(
         number: UInt64, queue: String, body: [UInt8], requester: [UInt8]?, priority: UInt8 = 0,
-        delivery: UInt64 = 1, keyHash: UInt64 = 0, sender: [UInt8]? = nil
+        delivery: UInt64 = 1, keyHash: UInt64 = 0, sender: [UInt8]? = nil, origin: UInt64? = nil
     ) {
+        self.origin = origin
         self.sender = sender
         self.keyHash = keyHash
         self.number = number
@@ -145,9 +148,9 @@ public struct HistoryEntry: Hashable, Sendable {
     /// Version 1 does not tell a taken message's priority and delivery, version 2 knows no messages to other
     /// actors, version 3 no interrupted attempts, version 4 no branches and nothing that is undone,
     /// version 5 no results of steps that failed, version 6 no versions of the code, version 7 no errors with
-    /// a value, version 8 no input digest, version 9 no senders of messages. An entry is written in the
-    /// oldest version that can hold it.
-    public static let version: UInt8 = 10
+    /// a value, version 8 no input digest, version 9 no senders of messages, version 10 no origins.
+    /// An entry is written in the oldest version that can hold it.
+    public static let version: UInt8 = 11
     /// How many failed attempts a step's entry keeps.
     public static let failuresMax = 20
 
@@ -228,6 +231,7 @@ extension HistoryOperation {
     /// The first version that can tell it.
     fileprivate var version: UInt8 {
         switch self {
+        case .next(_, let taken?) where taken.contains(where: { $0.origin != nil }): 11
         case .next(_, let taken?) where taken.contains(where: { $0.sender != nil }): 10
         case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.delivery != 1 } ? 2 : 1
         case .step(.retrying(_, let interruptions), _, _, _): interruptions > 0 ? 4 : 1
@@ -443,6 +447,7 @@ extension TakenMessage {
         writer.varint(delivery)
         if version > 8 { writer.varint(keyHash) }
         if version > 9 { writer.optional(sender) { $0.blob($1) } }
+        if version > 10 { writer.optional(origin) { $0.varint($1) } }
     }
 
     fileprivate static func read(
@@ -460,6 +465,9 @@ extension TakenMessage {
         if version > 8 { message.keyHash = try reader.varint() }
         if version > 9 {
             message.sender = try reader.optional { reader throws(WireError) in try reader.blob() }
+        }
+        if version > 10 {
+            message.origin = try reader.optional { reader throws(WireError) in try reader.varint() }
         }
         return message
     }

@@ -5,7 +5,8 @@ public struct RunRecovery: Hashable, Sendable {
     public var changed: [HistoryEntry] = []
     /// The sequence numbers of entries to delete.
     public var deleted: Set<UInt64> = []
-    /// The messages that cancelled branches had put back into their queues and have again, by their numbers.
+    /// The numbers of queued messages that the run holds again: those that cancelled branches had put back,
+    /// and dead letters.
     public var retaken: Set<UInt64> = []
     /// The operations that are performed anew.
     public var reopened: [HistoryPath] = []

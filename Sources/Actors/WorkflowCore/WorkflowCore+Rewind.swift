@@ -89,7 +89,7 @@ extension WorkflowCore {
     }
 
     /// Whether the children of a place are branches.
-    private func isFork(_ index: Int32) -> Bool {
+    func isFork(_ index: Int32) -> Bool {
         guard index > 0 else { return false }
         switch items[Int(index)].entry?.operation {
         case .join, .race: return true

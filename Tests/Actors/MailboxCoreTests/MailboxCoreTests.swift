@@ -97,9 +97,12 @@ struct MailboxCoreTests {
             }
             #expect(throws: WireError.self) { try QueuedMessage.decode(bytes + [0]) }
         }
-        #expect(throws: WireError.version(what: "queued message", found: 5, newest: 4)) {
-            try QueuedMessage.decode([5])
+        #expect(throws: WireError.version(what: "queued message", found: 6, newest: 5)) {
+            try QueuedMessage.decode([6])
         }
+        let moved = QueuedMessage(number: 9, queue: "q", body: [49], enqueuedAt: 1, requester: nil, origin: 7)
+        #expect(moved.encoded().first == 5 && moved.encoded().suffix(2) == [0, 7])
+        #expect(try QueuedMessage.decode(moved.encoded()) == moved)
     }
 
     @Test func aMessageWithASenderHasVersion4() throws {

@@ -218,9 +218,19 @@ struct GoldenTests {
         #expect(try HistoryEntry.decode(bytes) == entry)
     }
 
+    @Test func aMovedMessageKeepsItsOrigin() throws {
+        let message = TakenMessage(number: 9, queue: "q", body: [49], requester: nil, origin: 7)
+        let entry = HistoryEntry(
+            sequence: 1, path: HistoryPath([.name("n")]), recordedAt: 1,
+            operation: .next(deadline: nil, taken: [message]))
+        let bytes = entry.encoded()
+        #expect(bytes.first == 11 && bytes.suffix(3) == [0, 1, 7])
+        #expect(try HistoryEntry.decode(bytes) == entry)
+    }
+
     @Test func foreignVersionsAndTags() {
-        #expect(throws: WireError.version(what: "history entry", found: 11, newest: 10)) {
-            try HistoryEntry.decode([11] + Self.head.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 12, newest: 11)) {
+            try HistoryEntry.decode([12] + Self.head.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.head(.race) + [16, 1])

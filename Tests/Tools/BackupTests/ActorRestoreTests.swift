@@ -50,7 +50,27 @@ private struct Meter: DurableActor {
     }
 }
 
+/// Takes a bid in a race, and then fails if the bid is negative.
+private struct Sale: DurableActor {
+    struct Queues: Declarations {
+        let bids = Queue<Int>(deadLetter: "refused"), refused = Queue<Int>(), close = Queue<Int>()
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        _ = try await workflow.next("open", from: \.close)
+        _ = try await workflow.race(
+            "race",
+            Branch<Self, Int>("bid") { branch in
+                let bid = try await branch.next("take", from: \.bids).body
+                if bid < 0 { throw ActorError("refused", "the bid is negative") }
+                return bid
+            })
+        _ = try await workflow.next("close", from: \.close)
+    }
+}
+
 private struct Books: Registry {
+    let sale = Sale()
     let ledger = Ledger()
     let meter = Meter()
 }
@@ -150,6 +170,8 @@ final class ActorRestoreTests {
         try await node.stop()
         node = try await Self.start(place)
         #expect(await refusal(.release) == "half_restored")
+        let failure = await #expect(throws: OperatorFailure.self) { try await self.backUp() }
+        #expect("\(String(describing: failure))".contains("only partly restored"))
         #expect(await refusal(.restore(piece: pieces[1], source: "b")) == "not_restorable")
         _ = try await restore.apply(image, from: "then")
         #expect(try await notes() == 1)
@@ -215,6 +237,56 @@ final class ActorRestoreTests {
         try await ask(.steer(Steering(.park(reason: "wrong"))))
         #expect(try await restore.apply(image, from: "then"))
         #expect(try await backUp().items.count { $0.space == .message } == 1)
+        try await node.stop()
+    }
+
+    private func waitForDescription(_ text: String) async throws {
+        while true {
+            if case .document(let found) = try await ask(.describe), found.text.contains(text) { return }
+            try await Task.sleep(for: .milliseconds(5))
+        }
+    }
+
+    @Test("A message that a finished race took is queued again")
+    func messageOfARace() async throws {
+        address = try #require(ActorAddress(path: "sale/a"))
+        try await ask(.getOrCreate(input: nil))
+        let image = try await backUp()
+        for queue in ["close", "bids"] { try await ask(.send(queue: queue, body: Payload("1"))) }
+        while try await backUp().items.contains(where: { $0.space == .message }) {}
+        try await ask(.steer(Steering(.park(reason: "wrong"))))
+        _ = try await restore.apply(image, from: "then")
+        #expect(try await backUp().items.count { $0.space == .message } == 2)
+        try await node.stop()
+    }
+
+    @Test("A message that became a dead letter after the backup exists once")
+    func movedMessage() async throws {
+        address = try #require(ActorAddress(path: "sale/a"))
+        try await ask(.send(queue: "bids", body: Payload("-1")))
+        let image = try await backUp()
+        try await ask(.send(queue: "close", body: Payload("1")))
+        try await waitForDescription(#""refused":1"#)
+        try await ask(.steer(Steering(.park(reason: "wrong"))))
+        _ = try await restore.apply(image, from: "then")
+        #expect(try await backUp().items.count { $0.space == .message } == 1)
+        try await node.stop()
+    }
+
+    @Test("A backup from an abandoned history does not delete newer messages")
+    func abandonedHistory() async throws {
+        try await enter()
+        var image = try await backUp()
+        try await ask(.send(queue: "unread", body: Payload("1")))
+        // In the abandoned history, the log reached this position without the message.
+        image.head?.position = try #require(try await backUp().head?.position)
+        let failure = await #expect(throws: OperatorFailure.self) {
+            try await self.restore.apply(
+                image, from: "then", createdAt: BackupFolder.time(of: "2020-01-31T14-30-00Z"))
+        }
+        #expect("\(String(describing: failure))".contains("would delete 1 of"))
+        #expect(try await backUp().items.count { $0.space == .message } == 1)
+        #expect(try await notes() == 1)
         try await node.stop()
     }
 

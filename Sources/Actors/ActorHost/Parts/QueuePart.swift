@@ -28,10 +28,7 @@ protocol QueueHost: TurnHost {
 
 /// The queues of an actor. Messages come from clients, from other actors, and from the actor's own turns.
 final class QueuePart: ActorPart {
-    /// Message numbers derive from the log position, so that they never repeat at an address. This many
-    /// numbers lie between two positions.
-    static let messagesPerRecordMax = 1 << numberBits
-    private static let numberBits = 10
+    static let messagesPerRecordMax = QueuedMessage.numbersPerRecord
     /// The messages from other actors that a parked actor's queue accepts beyond its capacity. A full queue
     /// would block the later messages of their partitions.
     static let parkedMessagesMax = 10_000
@@ -50,25 +47,23 @@ final class QueuePart: ActorPart {
         }
     }
 
-    /// The highest message number in the records up to a position.
-    static func lastNumber(at position: LogPosition) -> UInt64 { (position.rawValue + 1) << numberBits }
-
     /// Adds a message to the mailbox; nil if the queue is full.
     /// - Parameter identity: the sending request. Its key distinguishes messages with equal bodies.
     private func enqueue(
         _ message: OutgoingMessage, requester: [UInt8]? = nil, identity: RequestIdentityID? = nil,
-        _ host: any TurnHost
+        origin: UInt64? = nil, _ host: any TurnHost
     ) -> QueuedMessage? {
         var key = message.options.deduplicationKey
         if case .key(let idempotencyKey) = identity { key = idempotencyKey }
         if host.admission.version < .v3 { key = nil }
         let now = host.now
-        mailbox.reserve(through: Self.lastNumber(at: host.logPosition))
+        mailbox.reserve(through: QueuedMessage.lastNumber(at: host.logPosition))
         return mailbox.enqueue(
             message.body, to: message.queue, capacity: message.rules.capacity, at: now.rawValue,
             requester: requester, visibleAt: message.delay > .zero ? (now + message.delay).rawValue : 0,
             priority: message.options.priority, keyHash: key.map { XXH64.hash(Array($0.utf8)) } ?? 0,
-            sender: host.admission.version >= .v3 ? message.sender : nil)
+            sender: host.admission.version >= .v3 ? message.sender : nil,
+            origin: host.admission.version >= .v3 ? origin : nil)
     }
 
     private func rememberKey(
@@ -104,7 +99,7 @@ final class QueuePart: ActorPart {
                 throw .tooLarge("the message", limit: rules.messageBytesMax)
             }
         }
-        let reserved = Self.lastNumber(at: host.logPosition)
+        let reserved = QueuedMessage.lastNumber(at: host.logPosition)
         let used = Int(clamping: max(mailbox.lastNumber, reserved) - reserved)
         guard messages.count <= max(0, Self.messagesPerRecordMax - used) else { throw .tooManyMessages }
         guard messages.reduce(0, { $0 + $1.body.count }) <= RecordedValue.bytesMax else {
@@ -314,7 +309,8 @@ final class QueuePart: ActorPart {
             number: message.number, queue: message.queue, body: message.body, enqueuedAt: host.now.rawValue,
             requester: message.requester,
             visibleAt: visibility > .zero ? (host.now + visibility).rawValue : 0,
-            priority: message.priority, delivery: delivery, keyHash: message.keyHash, sender: message.sender)
+            priority: message.priority, delivery: delivery, keyHash: message.keyHash, sender: message.sender,
+            origin: message.origin)
         mailbox.restore(queued)
         return .put(queued)
     }
@@ -327,7 +323,9 @@ final class QueuePart: ActorPart {
         let outgoing = OutgoingMessage(
             queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
             sender: message.sender)
-        guard let queued = enqueue(outgoing, host) else { return nil }
+        guard let queued = enqueue(outgoing, origin: message.origin ?? message.number, host) else {
+            return nil
+        }
         mailbox.remove(message)
         return .put(queued)
     }
@@ -349,14 +347,17 @@ final class QueuePart: ActorPart {
 
     private func deadLetter(_ message: TakenMessage, _ host: any TurnHost) -> [TurnOperation] {
         guard let queue = host.kind.queues[message.queue]?.rules.deadLetter,
-            let rules = host.kind.queues[queue]?.rules
+            var rules = host.kind.queues[queue]?.rules
         else { return [] }
+        if mailbox.count(in: queue) == rules.capacity {
+            host.logger.warning("dead-letter queue \"\(queue)\" of \(host.address) exceeds its capacity")
+        }
+        // The message was acknowledged, and no sender is left to reject.
+        rules.capacity = .max
         let letter = OutgoingMessage(
             queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
             sender: message.sender)
-        if let queued = enqueue(letter, host) { return [.put(queued)] }
-        host.logger.error("dropped message \(message.number) of \(host.address): queue \"\(queue)\" is full")
-        return []
+        return enqueue(letter, origin: message.origin ?? message.number, host).map { [.put($0)] } ?? []
     }
 }
 

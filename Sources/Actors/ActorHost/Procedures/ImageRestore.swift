@@ -83,7 +83,7 @@ struct ImageRestore: ActorProcedure {
     }
 
     /// Applies the head of an image, and deletes the items that the image replaces. Later messages stay if
-    /// they are queued, or if the run took them in a scope that is still open and has not completed them.
+    /// they are queued, or if the run is still processing them.
     private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
         var restored = try head.runRecord(at: actor.createdAt)
         let origin = restored.life.origin ?? head.id.rawValue
@@ -91,8 +91,10 @@ struct ImageRestore: ActorProcedure {
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
         if !restored.status.hasEnded { restored.expectChildren(of: run.record) }
         let returned = run.record.status.hasEnded ? [] : run.returnTakenMessages()
-        let (last, queued) = (QueuePart.lastNumber(at: head.position), parts.queues.mailbox.numbers)
+        let (last, queued) = (QueuedMessage.lastNumber(at: head.position), parts.queues.mailbox.numbers)
         actor.recordInBatches(parts.deduplication.forgetRestoredWork { $0 > last && !queued.contains($0) })
+        // The image has these messages where they were before they moved.
+        let moved = parts.queues.mailbox.movedMessages.filter { $0.origin <= last }.map(\.number).sorted()
         run.replaceRecord(by: restored)
         parts.streams.runReplaced(actor)
         // A restore can add the exemption from retention, but never removes it.
@@ -102,7 +104,8 @@ struct ImageRestore: ActorProcedure {
         }
         // The actor derives its attributes from the restored state when it is released.
         let attributes = actor.admission.version >= .v3 ? [AttributePart.operation(nil)] : []
-        return returned + deletions + attributes + [.set(.state, head.state), .set(.input, head.input)]
+        return returned + moved.map(TurnOperation.deleteMessage) + deletions + attributes
+            + [.set(.state, head.state), .set(.input, head.input)]
     }
 }
 

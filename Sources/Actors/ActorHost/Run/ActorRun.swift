@@ -128,7 +128,9 @@ struct ActorRun {
     }
 
     /// Returns to their queues the messages that the code has taken and not completed.
-    func returnTakenMessages() -> [TurnOperation] { run.messages.takeBack(from: run.forks.scopesUnderWay) }
+    func returnTakenMessages() -> [TurnOperation] {
+        HeldMessages(in: run.state.core.history).all.map(run.messages.putBack)
+    }
 
     /// Sets who receives the reply to a message that the run has taken.
     func setRequester(_ requester: [UInt8], of index: Int, at node: WorkflowCore.Node) -> TurnOperation {

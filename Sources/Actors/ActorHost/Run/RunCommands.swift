@@ -124,7 +124,7 @@ struct RunCommands {
     /// Reopens a run that has failed or stalled. The caller records the operations.
     /// - Returns: nil if the run needs no recovery.
     func recover() throws -> (operations: [TurnOperation], detail: String)? {
-        guard let recovery = try recovery() else { return nil }
+        guard var recovery = try recovery() else { return nil }
         let places = recovery.reopened.prefix(5).map { "\"\($0)\"" }.joined(separator: ", ")
         let detail =
             if recovery.isRollback {
@@ -134,7 +134,10 @@ struct RunCommands {
             } else {
                 "the run will retry \(places)"
             }
-        if run.state.core.record.status == .failed { try reset.resumeStreams(for: recovery) }
+        if run.state.core.record.status == .failed {
+            if !recovery.isRollback { recovery = reset.recallingDeadLetters(for: recovery) }
+            try reset.resumeStreams(for: recovery)
+        }
         return (reset.apply(recovery), detail)
     }
 
@@ -283,10 +286,11 @@ struct RunReset {
         switch action {
         case .rewind(let step):
             let rewind = try plan(rewindTo: step, in: run.state.core.history.entries)
-            try resumeStreams(for: rewind.recovery)
+            let recovery = recallingDeadLetters(for: rewind.recovery)
+            try resumeStreams(for: recovery)
             run.execution.close()
             run.state.core.noteRewind()
-            return apply(rewind.recovery) + rewind.returned.map { run.messages.putBack($0) }
+            return apply(recovery) + rewind.returned.map { run.messages.putBack($0) }
         case .restart(let input):
             run.execution.close()
             var operations: [TurnOperation] = []
@@ -305,6 +309,23 @@ struct RunReset {
             run.host.report(.restarted)
             return operations
         }
+    }
+
+    /// Also deletes the dead letters of messages that the run processes again, and the entries that released
+    /// those messages. A message that fails again gets a new dead letter.
+    fileprivate func recallingDeadLetters(for recovery: RunRecovery) -> RunRecovery {
+        let letters = Dictionary(grouping: run.host.queues.mailbox.movedMessages, by: \.origin)
+        guard !letters.isEmpty else { return recovery }
+        func letter(of message: TakenMessage) -> UInt64? {
+            letters[message.origin ?? message.number]?.first { $0.number > message.number }?.number
+        }
+        var extended = recovery
+        let reopened = ReopenedMessages(in: run.state.core.history, by: recovery)
+        for (message, completion) in reopened.all(where: { letter(of: $0) != nil }) {
+            if let number = letter(of: message) { extended.retaken.insert(number) }
+            extended.deleted.insert(completion.sequence)
+        }
+        return extended
     }
 
     /// Continues the streams that ended with the run, and abandons the attempts that will run again.

@@ -272,7 +272,7 @@ extension TakenMessage {
         self.init(
             number: message.number, queue: message.queue, body: message.body, requester: message.requester,
             priority: message.priority, delivery: message.delivery, keyHash: message.keyHash,
-            sender: message.sender)
+            sender: message.sender, origin: message.origin)
     }
 }
 

@@ -37,6 +37,10 @@ struct ActorRestore {
         guard image.head != nil, image.run?.status != .destroyed else {
             throw .ended("backup \(name) does not contain actor \(address); choose another backup with --at")
         }
+        guard image.run?.parking?.reason.hasPrefix(Steering.halfRestored) != true else {
+            throw .ended(
+                "\(address) was only partly restored in backup \(name); choose an earlier backup with --at")
+        }
         return image
     }
 
@@ -84,12 +88,16 @@ struct ActorRestore {
 
     // MARK: Restoring
 
+    /// - Parameter createdAt: the time of the backup that contains the image.
     /// - Returns: whether the actor stays parked, as it was before.
     func apply(
-        _ image: ActorImage, from source: String, isUndo: Bool = false
+        _ image: ActorImage, from source: String, createdAt: Date? = nil, isUndo: Bool = false
     ) async throws(OperatorFailure) -> Bool {
         let (pieces, replaced) = (try Self.pieces(of: image), try await replaced())
-        let (staysParked, isNew) = try await parkAndKeep(in: replaced, isUndo: isUndo)
+        let (staysParked, isNew) = try await parkAndKeep(in: replaced, isUndo: isUndo) {
+            (current) throws(OperatorFailure) in
+            if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt) }
+        }
         if image.head == nil {
             _ = try await node.send(.DELETE, address.requestPath)
         } else {
@@ -111,6 +119,18 @@ struct ActorRestore {
         return staysParked && image.head != nil
     }
 
+    private func requireNoLoss(
+        of current: ActorImage, byRestoring image: ActorImage, _ createdAt: Date
+    ) throws(OperatorFailure) {
+        let count = ImageMessages(current).countLost(byRestoring: ImageMessages(image), createdAt: createdAt)
+        guard count > 0 else { return }
+        throw .ended(
+            """
+            this backup would delete \(count) of the unprocessed messages of \(address), because an earlier \
+            backup was restored after it; wait until they are processed, or choose another backup with --at
+            """)
+    }
+
     private static func pieces(of image: ActorImage) throws(OperatorFailure) -> [[UInt8]] {
         var image = image
         // The answer may have come and gone since, and the run would wait for ever.
@@ -124,9 +144,10 @@ struct ActorRestore {
     }
 
     /// Stops the actor, and writes down what it is.
+    /// - Parameter check: throws if the current image must not be replaced.
     /// - Returns: whether it was parked for another reason, and false if this continues an earlier restore.
     private func parkAndKeep(
-        in replaced: ReplacedImages, isUndo: Bool
+        in replaced: ReplacedImages, isUndo: Bool, check: (ActorImage) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> (staysParked: Bool, isNew: Bool) {
         let parked: Outcome
         do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
@@ -146,6 +167,7 @@ struct ActorRestore {
             let image = try await currentImage()
             // What cannot be put back is not replaced.
             _ = try Self.pieces(of: image)
+            try check(image)
             try await replaced.keep(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
             // A restore from another folder was cut off, and has kept the actor there.
@@ -171,7 +193,7 @@ struct ActorRestore {
 }
 
 extension ActorImage {
-    fileprivate var run: RunRecord? { head.flatMap { try? RunRecord.decode($0.run) } }
+    var run: RunRecord? { head.flatMap { try? RunRecord.decode($0.run) } }
 
     /// For the operator who is to decide.
     var summary: [String] {
@@ -203,6 +225,7 @@ extension ActorImage {
             newer messages that the run has finished lose their effects and will not be delivered again; \
             if you resend them with new keys, their steps get new idempotency keys too
             """,
+            "newer actions lose their effects, including a chat's unanswered prompts; all streams end",
         ]
         return lines + items.compactMap(\.openCall).map { "its pending call to \($0) will be repeated" }
     }

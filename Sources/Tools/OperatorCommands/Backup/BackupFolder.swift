@@ -88,6 +88,12 @@ struct BackupFolder: Sendable {
         return name
     }
 
+    /// The time at which a backup finished, rounded down to a second.
+    static func time(of name: String) -> Date? {
+        let clock = name.dropFirst(10).replacingOccurrences(of: "-", with: ":")
+        return try? Date(name.prefix(10) + clock, strategy: .iso8601)
+    }
+
     /// The IDs of the clusters that have valid backups here, sorted. Throws if a manifest is inaccessible.
     func clusters() async throws(OperatorFailure) -> [String] {
         var clusters: Set<String> = []

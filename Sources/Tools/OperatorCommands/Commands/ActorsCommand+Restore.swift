@@ -58,7 +58,8 @@ extension ActorsCommand {
                 guard yes else {
                     return Console.print("nothing was changed; pass --yes to restore the actor")
                 }
-                let isParked = try await restore.apply(image, from: source, isUndo: undo)
+                let isParked = try await restore.apply(
+                    image, from: source, createdAt: name.flatMap(BackupFolder.time(of:)), isUndo: undo)
                 Console.print(
                     "\(address) was restored\(isParked ? " and is still parked" : ""); revert with --undo"
                 )

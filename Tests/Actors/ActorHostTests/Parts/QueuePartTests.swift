@@ -95,4 +95,14 @@ struct QueuePartTests {
         #expect(operations.count == 1)
         #expect(queues.mailbox.counts.filter { $0.count > 0 }.map(\.queue) == ["failed"])
     }
+
+    @Test func aFullDeadLetterQueueLosesNoMessage() throws {
+        let capacity = try #require(host.kind.queues["failed"]?.rules.capacity)
+        for _ in 0...capacity {
+            send("1")
+            _ = queues.fail(take(from: host).map(TakenMessage.init), ActorError.overloaded, host)
+        }
+        #expect(queues.mailbox.count(in: "failed") == capacity + 1)
+        #expect(send("1", to: "failed").outcome == "queue.full")
+    }
 }

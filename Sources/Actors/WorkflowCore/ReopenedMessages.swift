@@ -1,0 +1,65 @@
+/// Finds the messages that a recovery or a rewind processes again, although the history records that the run
+/// has finished with them.
+public struct ReopenedMessages {
+    private let history: WorkflowCore
+    private let deleted: Set<UInt64>
+    private let changed: [UInt64: HistoryOperation]
+
+    /// - Parameter history: the whole history before `recovery` is applied.
+    public init(in history: WorkflowCore, by recovery: RunRecovery) {
+        self.history = history
+        deleted = recovery.deleted
+        changed = Dictionary(recovery.changed.map { ($0.sequence, $0.operation) }) { $1 }
+    }
+
+    /// Returns each message with the entry that records its completion or release.
+    public func all(where isIncluded: (TakenMessage) -> Bool) -> [(TakenMessage, completion: HistoryEntry)] {
+        var found: [(TakenMessage, completion: HistoryEntry)] = []
+        for item in history.items {
+            guard let entry = item.entry, case .next(_, let messages?) = entry.operation,
+                messages.contains(where: isIncluded),
+                deleted.contains(entry.sequence) || continues(in: item.parent)
+            else { continue }
+            for (index, message) in messages.enumerated() where isIncluded(message) {
+                guard let place = item.children[.iteration(UInt64(index))],
+                    let completion = history.items[Int(place)].entry
+                else { continue }
+                found.append((message, completion))
+            }
+        }
+        return found
+    }
+
+    /// Whether the run resumes inside this scope.
+    private func continues(in scope: Int32) -> Bool {
+        guard scope > 0 else { return scope == 0 }
+        let item = history.items[Int(scope)]
+        switch operation(of: scope) {
+        case nil, .iteration, .loop(_, _, nil): break
+        default: return false
+        }
+        if case .iteration(let number) = item.component {
+            let current: UInt64 =
+                if case .loop(let iteration, _, _) = operation(of: item.parent) { iteration } else { 0 }
+            return number == current && continues(in: item.parent)
+        }
+        return (history.isFork(item.parent) || isLastOperation(scope)) && continues(in: item.parent)
+    }
+
+    /// False if the code has caught the scope's error and continued with another operation.
+    private func isLastOperation(_ scope: Int32) -> Bool {
+        let began = history.first(under: scope)
+        return history.items[Int(history.items[Int(scope)].parent)].children.values.allSatisfy {
+            let first = history.first(under: $0)
+            return first <= began || first == .max || deleted.contains(first)
+        }
+    }
+
+    /// The operation of a node after the recovery.
+    private func operation(of index: Int32) -> HistoryOperation? {
+        guard let entry = history.items[Int(index)].entry, !deleted.contains(entry.sequence) else {
+            return nil
+        }
+        return changed[entry.sequence] ?? entry.operation
+    }
+}

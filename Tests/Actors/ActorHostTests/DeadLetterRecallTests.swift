@@ -1,0 +1,65 @@
+import Apus
+import ClientProtocol
+import Testing
+import WorkflowTrials
+
+@Suite("Dead letters of messages that a command processes again")
+struct DeadLetterRecallTests {
+    /// Fails at "work" until the test has mended it.
+    private static let worker: LabActor.Script = { workflow, log in
+        try await workflow.loop("all") { loop in
+            let task = try await loop.next("take", from: \.tasks)
+            try await loop.step("work", retry: .upTo(1)) { try log.demandMended() }
+            try await task.complete("done")
+        }
+    }
+
+    private static func failOnce(_ node: TrialNode<Lab>) async throws -> [String] {
+        try await node.send("lab", "a", "tasks", #""x""#)
+        return [try await node.end(), try await node.queued("lab", "a")]
+    }
+
+    @Test(arguments: [Steering.Command.recover, .rewind(step: "work"), .rewind(step: "take")])
+    func aMessageThatSucceedsHasNoDeadLetter(command: Steering.Command) async throws {
+        try await inAllWays(expecting: ["failed", "1", "waiting", "0"], Self.worker) { node in
+            let failure = try await Self.failOnce(node)
+            node.effects.note("mended")
+            _ = try await node.steer("lab", "a", command)
+            return failure + [try await node.end(), try await node.queued("lab", "a")]
+        }
+    }
+
+    @Test(arguments: [Steering.Command.recover, .rewind(step: "work"), .rewind(step: "take")])
+    func aMessageThatFailsAgainHasOneDeadLetter(command: Steering.Command) async throws {
+        try await inAllWays(expecting: ["failed", "1", "failed", "1"], Self.worker) { node in
+            let failure = try await Self.failOnce(node)
+            _ = try await node.steer("lab", "a", command)
+            return failure + [try await node.end(), try await node.queued("lab", "a")]
+        }
+    }
+
+    @Test func theLetterOfAnEarlierRunStays() async throws {
+        try await inAllWays(expecting: ["failed", "2", "waiting", "1"], Self.worker) { node in
+            _ = try await Self.failOnce(node)
+            _ = try await node.steer("lab", "a", .restart())
+            let failure = try await Self.failOnce(node)
+            _ = try await node.recover()
+            return failure + [try await node.end(), try await node.queued("lab", "a")]
+        }
+    }
+
+    @Test func theLetterOfACaughtFailureStays() async throws {
+        try await inAllWays(expecting: ["failed", "1", "completed", "1"]) { workflow, log in
+            try? await workflow.loop("all") { loop in
+                _ = try await loop.next("take", from: \.orders)
+                throw Oops("broken")
+            }
+            try await workflow.step("work", retry: .upTo(1)) { try log.demandMended() }
+        } _: { node in
+            try await node.send("lab", "a", "orders", #""x""#)
+            let failure = [try await node.end(), try await node.queued("lab", "a")]
+            _ = try await node.recover()
+            return failure + [try await node.end(), try await node.queued("lab", "a")]
+        }
+    }
+}
