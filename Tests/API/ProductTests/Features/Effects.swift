@@ -83,9 +83,14 @@ struct Effects: Feature {
             guard let previous = all[..<index].lastIndex(where: { $0.work == effect.work }),
                 !resets.contains(where: { isAmbiguous || (previous < $0 && $0 <= index) })
             else { continue }
-            // A job moves to an earlier iteration if the restore has reverted a job before it.
-            let isRestored = actorRestores.contains { previous < $0 && $0 <= index }
-            if isRestored, all[previous].path != effect.path { continue }
+            // After a restore, the jobs before this one differ if one was reverted or has overtaken it.
+            if let restore = actorRestores.first(where: { previous < $0 && $0 <= index }) {
+                let known = Set(all[..<restore].map(\.key))
+                let hasNew = all[restore..<index].contains {
+                    $0.actor == actor.key && !known.contains($0.key)
+                }
+                if hasNew || all[previous].path != effect.path { continue }
+            }
             try verify(
                 all[previous].key == effect.key, "a repeated effect keeps its idempotency key",
                 "\(effect.work) has \(all[previous].key), then \(effect.key)")

@@ -3,6 +3,8 @@ import OperatorCommands
 
 /// A feature's handle to one actor.
 struct TestActor {
+    private static let endings: [String?] = ["completed", "failed", "cancelled"]
+
     let key: String
     let world: World
 
@@ -15,7 +17,7 @@ struct TestActor {
     var description: JSONValue? { world.descriptions[key] }
     var exists: Bool { description != nil }
     var status: String? { description?["run"]?["status"]?.string }
-    var hasEnded: Bool { ["completed", "failed", "cancelled"].contains(status) }
+    var hasEnded: Bool { Self.endings.contains(status) }
     /// Whether a worker has nothing to do but wait for its next message.
     var isWaitingForJob: Bool {
         status == "waiting" && description?["run"]?["waitingFor"]?.string?.contains("\"jobs\"") == true
@@ -107,7 +109,12 @@ struct TestActor {
     func enqueue(_ queue: String, _ body: String, options: String = "") async throws -> Bool {
         guard exists || acceptsActions else { return false }
         let response = try await post("queues/\(queue)", #"{"body":\#(body)\#(options)}"#)
-        let isExplained = isParked || (hasEnded && response.errorCode == "run_ended")
+        var isExplained = isParked
+        if response.errorCode == "run_ended" {
+            // The run may have ended since the last check, if the current line has advanced the clock.
+            let status = try await world.get(path).body["run"]?["status"]?.string
+            isExplained = isParked || Self.endings.contains(status)
+        }
         try verify(response.isSuccess || isExplained, "a queue accepts messages", "\(response)")
         return response.isSuccess
     }
