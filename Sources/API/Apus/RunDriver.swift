@@ -23,8 +23,12 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func reserve(
         _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: WorkflowCore.Node
     ) async throws
-    /// Adds bytes to the input digest of the scope's branch.
-    @concurrent func digest(_ bytes: [UInt8], in scope: WorkflowCore.Node) async throws
+    /// Adds bytes to the input digest of the scope's branch, and returns the previous digest.
+    @concurrent func digest(_ bytes: [UInt8], in scope: WorkflowCore.Node) async throws -> InputDigest
+    /// Reverts `digest`, unless the branch has taken a message since.
+    @concurrent func revertDigest(
+        _ bytes: [UInt8], to outer: InputDigest, in scope: WorkflowCore.Node
+    ) async throws
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult
     @concurrent func sleep(_ name: String, in scope: WorkflowCore.Node, until: SleepGoal) async throws
     @concurrent func next(

@@ -80,10 +80,16 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         return Double.random(in: 0..<1, using: &generator)
     }
 
-    /// Makes the idempotency keys and random numbers that follow depend on a recorded result, which can be
-    /// different after a restore. Nothing is recorded.
-    package func deriveKeys(from result: String) async throws {
-        try await driver.digest(Array(result.utf8), in: scope)
+    /// Makes the idempotency keys and random numbers of `body` depend on a recorded result, which can be
+    /// different after a restore. Later operations keep theirs, unless `body` takes a message.
+    package mutating func derivingKeys<Value>(
+        from result: String, _ body: (inout Workflow) async throws -> Value
+    ) async throws -> Value {
+        let bytes = Array(result.utf8)
+        let outer = try await driver.digest(bytes, in: scope)
+        let value = try await body(&self)
+        try await driver.revertDigest(bytes, to: outer, in: scope)
+        return value
     }
 
     private mutating func nextGenerator() -> SplitMix64 {

@@ -90,19 +90,27 @@ package struct ConnectionBook: Sendable {
             .max { $0.presenceRevision < $1.presenceRevision }?.presence
     }
 
-    /// The position after an event; nil if the log does not have the event.
-    func position(of number: UInt64) -> String? {
-        guard let first = events.first?.number, number >= first, number - first < events.count else {
-            return nil
-        }
-        return events[Int(number - first)].position
+    /// The position of a connection after an event. Only a recipient gets the event's checksum, which would
+    /// let others guess its content.
+    func position(after number: UInt64, of ordinal: UInt64) -> String {
+        guard let event = storedEvent(number), case .value(_, let recipients) = event.content,
+            recipients.contains(ordinal)
+        else { return String(number) }
+        return event.position
     }
 
     /// Whether a client's position belongs to this log. The checksum of a deleted event cannot be verified.
-    func has(_ position: String, of number: UInt64) -> Bool {
+    func has(_ position: String, after number: UInt64, of ordinal: UInt64) -> Bool {
         guard number <= lastEvent else { return false }
-        if position == String(number) { return true }
-        return self.position(of: number).map { $0 == position } ?? position.hasPrefix("\(number).")
+        if position == String(number) || position == self.position(after: number, of: ordinal) { return true }
+        return storedEvent(number) == nil && position.hasPrefix("\(number).")
+    }
+
+    private func storedEvent(_ number: UInt64) -> ConnectionEvent? {
+        guard let first = events.first?.number, number >= first, number - first < events.count else {
+            return nil
+        }
+        return events[Int(number - first)]
     }
 
     /// The oldest stored event with a higher number.

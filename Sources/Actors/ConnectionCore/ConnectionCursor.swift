@@ -28,7 +28,7 @@ package struct ConnectionCursor: Sendable {
         ordinal = record.ordinal
         pending = [ConnectionValue.connected(record)]
         event = position.flatMap { UInt64($0.prefix { $0 != "." }) } ?? record.start
-        if let position, event < record.start || !book.has(position, of: event) {
+        if let position, event < record.start || !book.has(position, after: event, of: ordinal) {
             // The position belongs to other data, for example to the time before a backup was restored.
             event = book.lastEvent
             pending.append(ConnectionValue.gap)
@@ -42,7 +42,7 @@ package struct ConnectionCursor: Sendable {
     /// The position to send with the next value.
     package mutating func takePosition(in book: ConnectionBook) -> String {
         reported = event
-        return book.position(of: event) ?? String(event)
+        return book.position(after: event, of: ordinal)
     }
 
     package func hasPassed(_ number: UInt64) -> Bool { event >= number }

@@ -37,17 +37,13 @@ package struct ConnectionEvent: Hashable, Sendable {
     /// Consecutive within the log.
     package let number: UInt64
     package let content: Content
-    /// The position of a client that has passed this event. It has a checksum, because a restore of the
+    /// The position of a recipient that has passed this event. It has a checksum, because a restore of the
     /// deployment gives the same number to another event.
     let position: String
 
     package init(number: UInt64, _ content: Content) {
         (self.number, self.content) = (number, content)
-        let checksum: UInt64 =
-            switch content {
-            case .value(let value, _): XXH64.hash(value.bytes)
-            case .closed(_, _, let ordinal, _): ordinal
-            }
+        let checksum: UInt64 = if case .value(let value, _) = content { XXH64.hash(value.bytes) } else { 0 }
         position = "\(number).\(String(checksum & 0xFFF_FFFF, radix: 36))"
     }
 

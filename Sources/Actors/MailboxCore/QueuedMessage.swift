@@ -32,6 +32,9 @@ public struct QueuedMessage: Hashable, Sendable {
     /// The number that it had before it first moved to a dead-letter queue or back; nil if it never moved.
     public var origin: UInt64?
 
+    /// Identifies the message across such moves.
+    public var firstNumber: UInt64 { origin ?? number }
+
     /// The highest message number in the records up to a position.
     public static func lastNumber(at position: LogPosition) -> UInt64 {
         (position.rawValue + 1) &* UInt64(numbersPerRecord)

@@ -40,6 +40,9 @@ public struct TakenMessage: Hashable, Sendable {
     /// The number that it had before it first moved to a dead-letter queue or back; nil if it never moved.
     public var origin: UInt64?
 
+    /// Identifies the message across such moves.
+    public var firstNumber: UInt64 { origin ?? number }
+
     public init(
         number: UInt64, queue: String, body: [UInt8], requester: [UInt8]?, priority: UInt8 = 0,
         delivery: UInt64 = 1, keyHash: UInt64 = 0, sender: [UInt8]? = nil, origin: UInt64? = nil

@@ -44,9 +44,9 @@ extension WorkflowCore {
         setInputDigest(digest, at: node.index)
     }
 
-    /// Adds a value that decides what the following steps do. Every replay must add it again.
-    public mutating func digest(_ bytes: [UInt8], in scope: Node) {
-        setInputDigest(inputDigest(in: branch(of: scope)).adding(bytes), at: scope.index)
+    /// Replaces the digest of a scope's branch, unless it differs from `old`. Every replay must repeat this.
+    public mutating func replaceInputDigest(_ old: InputDigest, by new: InputDigest, in scope: Node) {
+        if inputDigest(in: branch(of: scope)) == old { setInputDigest(new, at: scope.index) }
     }
 
     /// Adds the messages of finished branches to the digest of the code that continues after their fork.

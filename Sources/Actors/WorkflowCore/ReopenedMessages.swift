@@ -12,22 +12,24 @@ public struct ReopenedMessages {
         changed = Dictionary(recovery.changed.map { ($0.sequence, $0.operation) }) { $1 }
     }
 
-    /// Returns each message with the entry that records its completion or release.
+    /// Returns each message with the entry that records its completion or release. If the run has taken a
+    /// message several times, only the last time counts.
     public func all(where isIncluded: (TakenMessage) -> Bool) -> [(TakenMessage, completion: HistoryEntry)] {
-        var found: [(TakenMessage, completion: HistoryEntry)] = []
-        for item in history.items {
-            guard let entry = item.entry, case .next(_, let messages?) = entry.operation,
-                messages.contains(where: isIncluded),
-                deleted.contains(entry.sequence) || continues(in: item.parent)
-            else { continue }
-            for (index, message) in messages.enumerated() where isIncluded(message) {
-                guard let place = item.children[.iteration(UInt64(index))],
-                    let completion = history.items[Int(place)].entry
-                else { continue }
-                found.append((message, completion))
+        var last: [UInt64: (message: TakenMessage, sequence: UInt64, node: Int, index: Int)] = [:]
+        for (node, item) in history.items.enumerated() {
+            guard let entry = item.entry, case .next(_, let messages?) = entry.operation else { continue }
+            for (index, message) in messages.enumerated()
+            where isIncluded(message) && last[message.firstNumber]?.sequence ?? 0 <= entry.sequence {
+                last[message.firstNumber] = (message, entry.sequence, node, index)
             }
         }
-        return found
+        return last.values.compactMap { taking in
+            let item = history.items[taking.node]
+            guard deleted.contains(taking.sequence) || continues(in: item.parent),
+                let place = item.children[.iteration(UInt64(taking.index))]
+            else { return nil }
+            return history.items[Int(place)].entry.map { (taking.message, $0) }
+        }
     }
 
     /// Whether the run resumes inside this scope.

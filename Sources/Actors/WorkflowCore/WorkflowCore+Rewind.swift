@@ -165,8 +165,12 @@ extension WorkflowCore {
                 let completion = items[index].children[.iteration(UInt64(number))]
                 // Its sender has an answer.
                 if completion.flatMap({ items[Int($0)].entry }) != nil { message.requester = nil }
-                if let other = returned[message.number], other.delivery < message.delivery { continue }
-                returned[message.number] = message
+                if let other = returned[message.firstNumber],
+                    (other.number, other.delivery) < (message.number, message.delivery)
+                {
+                    continue
+                }
+                returned[message.firstNumber] = message
             }
         }
         rewind.returned = returned.values.sorted { $0.number < $1.number }

@@ -105,11 +105,11 @@ struct ToolTests {
     func keys() async throws {
         let effects = Effects()
         for cents in [1, 2, 1] {
-            let model = ScriptedModel(
-                .call("refund", ["value": RawJSON(integerLiteral: cents)]), .text("Paid."))
+            let refund = ScriptedModel.Reply.call("refund", ["value": RawJSON(integerLiteral: cents)])
+            let model = ScriptedModel(refund, .call("weather", ["city": "Rome"]), .text("Paid."))
             try await TestNode(model: model) { $0.effects = effects }.ask(Prompt("Go", id: "m"))
         }
-        #expect(effects.count("pay") == 2)
+        #expect([effects.count("pay"), effects.count("weather")] == [2, 1])
     }
 
     @Test("mayDecide rejects a caller's approval")

@@ -48,6 +48,26 @@ struct DeadLetterRecallTests {
         }
     }
 
+    @Test func aRewindReturnsAMessageOnceAlthoughItWasTakenSeveralTimes() async throws {
+        try await inAllWays(expecting: ["waiting", "1", "waiting", "0", "1"]) { workflow, log in
+            for name in ["one", "two"] {
+                try? await workflow.loop(name) { loop in
+                    _ = try await loop.next("take-\(name)", from: \.parcels)
+                    try await loop.step("work", retry: .upTo(1)) { try log.demandMended() }
+                    try await loop.turn("count") { $0.state.count += 1 }
+                }
+            }
+            _ = try await workflow.next("never", from: \.jobs)
+        } _: { node in
+            try await node.send("lab", "a", "parcels", #""x""#)
+            let failure = [try await node.end(), try await node.queued("lab", "a")]
+            node.effects.note("mended")
+            _ = try await node.steer("lab", "a", .rewind(step: "take-two"))
+            let end = [try await node.end(), try await node.queued("lab", "a")]
+            return failure + end + [try await node.call("lab", "a", "count")]
+        }
+    }
+
     @Test func theLetterOfACaughtFailureStays() async throws {
         try await inAllWays(expecting: ["failed", "1", "completed", "1"]) { workflow, log in
             try? await workflow.loop("all") { loop in

@@ -31,6 +31,7 @@ struct LabActor: DurableActor {
         let tasks = CompletableQueue<String, String>(
             attempts: 3, visibility: .seconds(10), deadLetter: "failures")
         let orders = Queue<String>(deadLetter: "failures")
+        let parcels = Queue<String>(attempts: 2, deadLetter: "failures")
         let chores = Queue<String>(attempts: 2)
         let failures = Queue<String>(capacity: 2)
         let brief = CompletableQueue<String, String>(retention: .seconds(60))

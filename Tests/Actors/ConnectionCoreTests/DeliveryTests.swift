@@ -96,6 +96,15 @@ struct DeliveryTests {
         #expect(client.gaps == 1 && client.events == ["1"])
     }
 
+    @Test func aPositionRevealsNothingAboutAnEventForOthers() throws {
+        var room = Room()
+        let (reader, other) = (try room.join("a"), try room.join("b"))
+        try room.turn { try $0.send(event: "e", [0x31], to: .user(other.user)) }
+        var cursor = ConnectionCursor(reader, after: nil, in: room.book, presence: nil)
+        while cursor.nextEvent(in: room.book) != nil {}
+        #expect(cursor.takePosition(in: room.book) == "1")
+    }
+
     @Test func aLargePresenceArrivesInPartsAndAReaderFarBehindGetsANewSnapshot() throws {
         var room = Room()
         var slow = RoomClient(try room.join("slow"), in: room)

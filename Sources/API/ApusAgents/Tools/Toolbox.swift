@@ -66,8 +66,15 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         _ site: ToolSite<Definition>, in workflow: inout Workflow<Definition>,
         supervisor: Supervisor = { try await $1(&$0) }
     ) async throws -> ToolOutput {
+        try await workflow.derivingKeys(from: "\(site.call.name) \(site.call.arguments)") {
+            try await execute(site, in: &$0, supervisor: supervisor)
+        }
+    }
+
+    private func execute(
+        _ site: ToolSite<Definition>, in workflow: inout Workflow<Definition>, supervisor: Supervisor
+    ) async throws -> ToolOutput {
         let (call, endDelegation) = (site.call, functions[site.call.name]?.endDelegation)
-        try await workflow.deriveKeys(from: "\(call.name) \(call.arguments)")
         var prepared = site
         if endDelegation != nil { prepared.delegationID = "\(workflow.uuid())" }
         let site = prepared

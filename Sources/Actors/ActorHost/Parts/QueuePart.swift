@@ -323,7 +323,7 @@ final class QueuePart: ActorPart {
         let outgoing = OutgoingMessage(
             queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
             sender: message.sender)
-        guard let queued = enqueue(outgoing, origin: message.origin ?? message.number, host) else {
+        guard let queued = enqueue(outgoing, origin: message.firstNumber, host) else {
             return nil
         }
         mailbox.remove(message)
@@ -357,7 +357,7 @@ final class QueuePart: ActorPart {
         let letter = OutgoingMessage(
             queue: queue, body: message.body, rules: rules, delay: .zero, options: MessageOptions(),
             sender: message.sender)
-        return enqueue(letter, origin: message.origin ?? message.number, host).map { [.put($0)] } ?? []
+        return enqueue(letter, origin: message.firstNumber, host).map { [.put($0)] } ?? []
     }
 }
 

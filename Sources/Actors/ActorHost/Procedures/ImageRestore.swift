@@ -91,10 +91,11 @@ struct ImageRestore: ActorProcedure {
         (restored.steering, restored.crashWakes) = (run.record.steering, 0)
         if !restored.status.hasEnded { restored.expectChildren(of: run.record) }
         let returned = run.record.status.hasEnded ? [] : run.returnTakenMessages()
-        let (last, queued) = (QueuedMessage.lastNumber(at: head.position), parts.queues.mailbox.numbers)
+        let (last, mailbox) = (QueuedMessage.lastNumber(at: head.position), parts.queues.mailbox)
+        let queued = mailbox.numbers.union(mailbox.movedMessages.map(\.origin))
         actor.recordInBatches(parts.deduplication.forgetRestoredWork { $0 > last && !queued.contains($0) })
         // The image has these messages where they were before they moved.
-        let moved = parts.queues.mailbox.movedMessages.filter { $0.origin <= last }.map(\.number).sorted()
+        let moved = mailbox.movedMessages.filter { $0.origin <= last }.map(\.number).sorted()
         run.replaceRecord(by: restored)
         parts.streams.runReplaced(actor)
         // A restore can add the exemption from retention, but never removes it.

@@ -317,7 +317,7 @@ struct RunReset {
         let letters = Dictionary(grouping: run.host.queues.mailbox.movedMessages, by: \.origin)
         guard !letters.isEmpty else { return recovery }
         func letter(of message: TakenMessage) -> UInt64? {
-            letters[message.origin ?? message.number]?.first { $0.number > message.number }?.number
+            letters[message.firstNumber]?.first { $0.number > message.number }?.number
         }
         var extended = recovery
         let reopened = ReopenedMessages(in: run.state.core.history, by: recovery)

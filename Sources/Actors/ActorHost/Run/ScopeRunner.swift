@@ -141,10 +141,20 @@ struct ScopeRunner {
     }
 
     /// Makes the keys and random numbers of the following operations depend on these bytes.
-    func digest(_ bytes: [UInt8], in scope: Node) throws {
+    /// - Returns: the previous digest.
+    func digest(_ bytes: [UInt8], in scope: Node) throws -> InputDigest {
         try run.requireOpen(scope)
-        guard run.host.formatVersion >= .v3 else { return }
-        run.state.core.history.digest(bytes, in: scope)
+        guard run.host.formatVersion >= .v3 else {
+            let error = ActorError.upgradePending("a tool call of an agent", needs: .v3)
+            throw run.stall(error.stallReason, cause: error)
+        }
+        let outer = run.state.core.history.inputDigest(in: run.state.core.history.branch(of: scope))
+        replaceDigest(outer, by: outer.adding(bytes), in: scope)
+        return outer
+    }
+
+    func replaceDigest(_ old: InputDigest, by new: InputDigest, in scope: Node) {
+        run.state.core.history.replaceInputDigest(old, by: new, in: scope)
         run.publishPosition(at: scope)
     }
 

@@ -112,8 +112,15 @@ final class WorkflowDriver: RunDriver {
         try await run.operation { try self.run.compensations.checkpoint(name, in: scope, $0) }
     }
 
-    @concurrent func digest(_ bytes: [UInt8], in scope: Node) async throws {
+    @concurrent func digest(_ bytes: [UInt8], in scope: Node) async throws -> InputDigest {
         try await run.immediately { try self.scopes.digest(bytes, in: scope) }
+    }
+
+    @concurrent func revertDigest(_ bytes: [UInt8], to outer: InputDigest, in scope: Node) async throws {
+        try await run.immediately {
+            try self.run.requireOpen(scope)
+            self.scopes.replaceDigest(outer.adding(bytes), by: outer, in: scope)
+        }
     }
 
     @concurrent func version(_ name: String, in scope: Node, latest: UInt64) async throws -> UInt64 {

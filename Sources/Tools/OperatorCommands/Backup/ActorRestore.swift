@@ -126,8 +126,9 @@ struct ActorRestore {
         guard count > 0 else { return }
         throw .ended(
             """
-            this backup would delete \(count) of the unprocessed messages of \(address), because an earlier \
-            backup was restored after it; wait until they are processed, or choose another backup with --at
+            this backup would delete \(count) of the unprocessed messages of \(address), because an \
+            earlier backup was restored after it; choose another backup with --at, revert a restore of \
+            this actor with --undo, or remove the messages with `apus queues cancel`
             """)
     }
 

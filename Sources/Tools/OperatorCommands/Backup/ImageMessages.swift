@@ -31,8 +31,8 @@ struct ImageMessages {
     func countLost(byRestoring backup: ImageMessages, createdAt: Date) -> Int {
         let newer = queued.filter { Double($0.enqueuedAt) / 1e6 > createdAt.timeIntervalSince1970 }
         let unprocessed =
-            newer.map { Identity(number: $0.number, body: $0.body) }
-            + held.map { Identity(number: $0.number, body: $0.body) }
+            newer.map { Identity(number: $0.firstNumber, body: $0.body) }
+            + held.map { Identity(number: $0.firstNumber, body: $0.body) }
         let known = backup.all
         return unprocessed.count { $0.number <= backup.lastNumber && !known.contains($0) }
     }
@@ -45,10 +45,10 @@ struct ImageMessages {
     }
 
     private var all: Set<Identity> {
-        var all = Set(queued.map { Identity(number: $0.number, body: $0.body) })
+        var all = Set(queued.map { Identity(number: $0.firstNumber, body: $0.body) })
         for entry in history {
             guard case .next(_, let taken?) = entry.operation else { continue }
-            all.formUnion(taken.map { Identity(number: $0.number, body: $0.body) })
+            all.formUnion(taken.map { Identity(number: $0.firstNumber, body: $0.body) })
         }
         return all
     }

@@ -28,6 +28,8 @@ struct Agents: Feature {
 
     static var targets: [String] { ActorKeys.workers }
 
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
     static func randomOperation(_ dice: inout Dice) -> Operation { .generate(dice.id()) }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
