@@ -6,7 +6,7 @@ struct MessageQueue: Sendable {
     private(set) var ready: Deque<QueuedMessage> = []
     /// Delayed messages, in the order in which they become ready.
     private(set) var hidden: Deque<QueuedMessage> = []
-    /// No message arrived before this time.
+    /// No message became available before this time.
     private var earliestArrival = UInt64.max
     /// Whether `ready` is also in the order of arrival, so that its expired messages are a prefix.
     private var isChronological = true
@@ -16,7 +16,7 @@ struct MessageQueue: Sendable {
     var count: Int { ready.count + hidden.count }
 
     mutating func insert(_ message: QueuedMessage) {
-        earliestArrival = min(earliestArrival, message.enqueuedAt)
+        earliestArrival = min(earliestArrival, message.availableAt)
         guard message.visibleAt == 0 else {
             let index = Self.firstIndex(in: hidden, &examinedCount) { message.visibleAt < $0.visibleAt }
             return hidden.insert(message, at: index)
@@ -24,8 +24,8 @@ struct MessageQueue: Sendable {
         let index = Self.firstIndex(in: ready, &examinedCount, where: message.isBefore)
         isChronological =
             ready.isEmpty
-            || isChronological && (index == 0 || ready[index - 1].enqueuedAt <= message.enqueuedAt)
-                && (index == ready.count || message.enqueuedAt <= ready[index].enqueuedAt)
+            || isChronological && (index == 0 || ready[index - 1].availableAt <= message.availableAt)
+                && (index == ready.count || message.availableAt <= ready[index].availableAt)
         ready.insert(message, at: index)
     }
 
@@ -33,7 +33,7 @@ struct MessageQueue: Sendable {
     mutating func show(at time: UInt64) {
         while let first = hidden.first, first.visibleAt <= time {
             var message = hidden.removeFirst()
-            message.visibleAt = 0
+            message.reveal()
             insert(message)
         }
     }
@@ -63,18 +63,18 @@ struct MessageQueue: Sendable {
         return removed
     }
 
-    /// Removes the messages that arrived before this time.
+    /// Removes the messages that became available before this time.
     mutating func expire(before time: UInt64) -> [QueuedMessage] {
         guard earliestArrival < time else { return [] }
         var expired: [QueuedMessage] = []
         if isChronological, hidden.isEmpty {
-            while let first = ready.first, first.enqueuedAt < time { expired.append(ready.removeFirst()) }
+            while let first = ready.first, first.availableAt < time { expired.append(ready.removeFirst()) }
             examinedCount += expired.count + 1
-            earliestArrival = ready.first?.enqueuedAt ?? .max
+            earliestArrival = ready.first?.availableAt ?? .max
         } else {
-            expired = removeAll { $0.enqueuedAt < time }
-            earliestArrival = [ready, hidden].joined().lazy.map(\.enqueuedAt).min() ?? .max
-            isChronological = zip(ready, ready.dropFirst()).allSatisfy { $0.enqueuedAt <= $1.enqueuedAt }
+            expired = removeAll { $0.availableAt < time }
+            earliestArrival = [ready, hidden].joined().lazy.map(\.availableAt).min() ?? .max
+            isChronological = zip(ready, ready.dropFirst()).allSatisfy { $0.availableAt <= $1.availableAt }
         }
         return expired
     }

@@ -32,6 +32,9 @@ public struct QueuedMessage: Hashable, Sendable {
     /// The number that it had before it first moved to a dead-letter queue or back; nil if it never moved.
     public var origin: UInt64?
 
+    /// The former `visibleAt` of a message whose delay has ended. It is not stored.
+    private var revealedAt: UInt64 = 0
+
     /// Identifies the message across such moves.
     public var firstNumber: UInt64 { origin ?? number }
 
@@ -57,6 +60,12 @@ public struct QueuedMessage: Hashable, Sendable {
         self.priority = priority
         self.delivery = delivery
     }
+
+    /// When it became available, or will. Its queue's retention counts from this time.
+    var availableAt: UInt64 { max(enqueuedAt, visibleAt, revealedAt) }
+
+    /// Ends its delay.
+    mutating func reveal() { (revealedAt, visibleAt) = (visibleAt, 0) }
 
     /// Whether it is taken before the other one, if both may be.
     func isBefore(_ other: QueuedMessage) -> Bool {

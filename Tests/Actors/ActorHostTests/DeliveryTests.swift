@@ -147,6 +147,66 @@ struct DeliveryTests {
         node.host.abandon()
     }
 
+    @Test("A full outbox makes a run's turn wait, and does not fail a step's commit")
+    func fullOutboxInTurns() async throws {
+        let node = try Node(holds: false) { workflow, _ in
+            guard workflow.key.parts == ["a"] else { return }
+            _ = try await workflow.next("start", from: \.numbers)
+            try await workflow.step("step") {
+            } commit: { turn in
+                turn.send(1, to: \.many, of: \Lab.lab, key: "e")
+            }
+            try await workflow.turn("turn") { $0.send(2, to: \.many, of: \Lab.lab, key: "e") }
+        }
+        node.take(try node.partition("a"))
+        for _ in 0..<4 { _ = try await node.act("a", "spread", 1_024) }
+        _ = try await node.perform("a", .send(queue: "numbers", body: Payload("1")))
+        try await node.until("the run waits") { try await node.describe("a").contains("room for a message") }
+        node.take(try node.partition("e"))
+        node.host.retryMessages(to: try node.partition("e"))
+        try await node.until("all have come") { try await node.describe("e").contains(#""many":4098"#) }
+        try await node.until("the run ends") { try await node.describe("a").contains(#""completed""#) }
+        node.host.abandon()
+    }
+
+    private func deliver(_ batch: MessageBatch, to node: Node) async throws -> BatchResult? {
+        let results = Results()
+        node.host.deliver(batch, results.note)
+        try await node.until("it is answered") { !results.all.isEmpty }
+        return results.all.last
+    }
+
+    @Test("A full queue blocks its stream for a minute, even if responses keep arriving")
+    func fullQueue() async throws {
+        let node = try Node(holds: false) { workflow, _ in try await workflow.sleep("nap", for: .days(9)) }
+        node.take(try node.partition("e"))
+        for _ in 0..<5 { _ = try await node.perform("e", .send(queue: "jobs", body: Payload(#""x""#))) }
+        var (message, response) = (try node.batch(to: "e"), try node.batch(to: "e"))
+        message.messages[0].content = .send(queue: "jobs", body: Array(#""y""#.utf8), MessageDelivery())
+        response.flow = .answer
+        response.messages[0].content = .answer(to: 9, reply: [])
+        #expect(try await deliver(message, to: node) == .received(through: 0, isHeld: true))
+        node.clock.advance(by: .seconds(61))
+        #expect(try await deliver(response, to: node) == .received(through: 1, isHeld: false))
+        #expect(try await deliver(message, to: node) == .received(through: 1, isHeld: false))
+        node.host.abandon()
+    }
+
+    @Test("A duplicate message does not create a destroyed actor again")
+    func duplicateAfterDestroy() async throws {
+        let node = try Node(holds: false) { workflow, _ in try await workflow.sleep("nap", for: .days(9)) }
+        node.take(try node.partition("e"))
+        for number: UInt64 in 1...2 {
+            var batch = try node.batch(to: "e", number: number)
+            let delivery = MessageDelivery(delayMicros: 0, priority: 0, deduplicationKey: "once")
+            batch.messages[0].content = .send(queue: "numbers", body: Array("7".utf8), delivery)
+            #expect(try await deliver(batch, to: node) == .received(through: number, isHeld: false))
+            if number == 1 { _ = try await node.perform("e", .destroy) }
+        }
+        #expect(try await node.describe("e") == "")
+        node.host.abandon()
+    }
+
     @Test("I18, W60: a full outbox refuses turns and lets runs wait, until the destination is served")
     func fullOutbox() async throws {
         let node = try Node(holds: false) { workflow, _ in

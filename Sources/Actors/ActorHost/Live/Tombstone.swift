@@ -63,6 +63,13 @@ struct Tombstone {
         }
     }
 
+    /// Whether the actor had queued a message with the same deduplication key.
+    func hasReceived(_ message: ActorMessage) -> Bool {
+        guard case .send(let queue, _, let delivery) = message.content, let key = delivery.deduplicationKey
+        else { return false }
+        return memory.check(.message(queue: queue, key: key, isAwaited: false)) != .new
+    }
+
     /// What an outcome is once the actor is gone: a message will not be completed any more, and the reply to
     /// a creation described the actor.
     static func surviving(_ outcome: DeduplicationCore.Outcome) -> DeduplicationCore.Outcome {

@@ -126,7 +126,7 @@ final class Inbox {
     /// Advances the stream past a message.
     /// - Returns: the operation that must be part of the record of its effect.
     func note(_ place: MessagePlace) -> TurnOperation {
-        held[place.source] = nil
+        if place.flow == .request { held[place.source] = nil }
         return core.note(place.number, from: place.source, place.flow)
     }
 
@@ -162,6 +162,10 @@ final class Inbox {
         switch try log.actors.find(address) {
         case .actor(let found): actor = found
         case .none(let tombstone):
+            if tombstone?.hasReceived(message) == true {
+                log.record([note(place)])
+                return .performed
+            }
             actor = try log.actors.create(address, input: nil, for: message.operation, replacing: tombstone)
         }
         guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }

@@ -169,7 +169,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     /// Whether the hook failed for a reason that is not in its code, so that it must run again.
     private static func isTemporary(_ error: any Error) -> Bool {
-        (error as? ActorError)?.is(.outboxFull) ?? ((error as? DatabaseError)?.reason == .unavailable)
+        (error as? DatabaseError)?.reason == .unavailable
     }
 
     func stop(with error: ActorError, _ host: any PartHost) {

@@ -20,7 +20,7 @@ final class OutboxPart: ActorPart {
     }
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
-        if !effects.posts.isEmpty { try check(effects.posts, host) }
+        if !effects.posts.isEmpty { try checkSizes(of: effects.posts) }
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
@@ -29,12 +29,22 @@ final class OutboxPart: ActorPart {
 
     /// Checks the messages of one record against every limit.
     func check(_ posts: [OutgoingPost], _ host: any TurnHost) throws(ActorError) {
+        try checkSizes(of: posts)
+        try checkRoom(for: posts, mayOverfill: false, host)
+    }
+
+    func checkRoom(for posts: [OutgoingPost], mayOverfill: Bool, _ host: any TurnHost) throws(ActorError) {
+        do { try host.checkRoom(for: posts.map(host.message)) } catch {
+            guard mayOverfill, error.is(.outboxFull) else { throw error }
+        }
+    }
+
+    private func checkSizes(of posts: [OutgoingPost]) throws(ActorError) {
         guard posts.count <= QueuePart.messagesPerRecordMax else { throw .tooManyMessages }
         for post in posts { try Self.checkSize(post.body, "the message") }
         guard posts.reduce(0, { $0 + $1.body.count }) <= RecordedValue.bytesMax else {
             throw .tooMuchMessageData
         }
-        try host.checkRoom(for: posts.map(host.message))
     }
 
     static func checkSize(_ payload: [UInt8], _ subject: String) throws(ActorError) {

@@ -266,24 +266,36 @@ final class QueuePart: ActorPart {
         mailbox.setRequester(identity.encoded, of: number).map { .put($0) }
     }
 
-    /// Drops messages that are older than their queue's retention, and fails their senders' requests.
+    /// Drops messages that have waited longer than their queue's retention, and fails their senders.
     func expire(in queues: [String], _ host: any QueueHost) {
         for queue in queues {
-            guard let retention = host.kind.queues[queue]?.rules.retention else { continue }
-            let (time, span) = (host.now.rawValue, UInt64(clamping: retention.wholeMicroseconds))
-            let expired = time > span ? mailbox.expire(queue, before: time - span) : []
-            guard !expired.isEmpty else { continue }
-            let error = ActorError(
-                .messageExpired, "the message expired after \(retention) in queue \"\(queue)\"")
+            guard let (expired, error) = removeExpired(from: queue, host) else { continue }
             for message in expired {
-                let deletion = TurnOperation.delete(.message, id: TurnOperation.itemID(message.number))
-                host.addToCommit([deletion] + answer(message.requester, .failure(error), host))
+                host.addToCommit(delete(message, with: error, host))
                 host.recordIfManyArePending()
             }
             host.record([]) {
                 for message in expired { host.tellWaiters(of: message.number, .failure(error)) }
             }
         }
+    }
+
+    /// - Returns: nil if no message has expired.
+    private func removeExpired(from queue: String, _ host: any TurnHost) -> ([QueuedMessage], ActorError)? {
+        guard let retention = host.kind.queues[queue]?.rules.retention else { return nil }
+        let (time, span) = (host.now.rawValue, UInt64(clamping: retention.wholeMicroseconds))
+        let expired = time > span ? mailbox.expire(queue, before: time - span) : []
+        guard !expired.isEmpty else { return nil }
+        return (
+            expired,
+            ActorError(.messageExpired, "the message expired after \(retention) in queue \"\(queue)\"")
+        )
+    }
+
+    private func delete(
+        _ message: QueuedMessage, with error: ActorError, _ host: any PartHost
+    ) -> [TurnOperation] {
+        [.deleteMessage(message.number)] + answer(message.requester, .failure(error), host)
     }
 
     /// Returns the operations that store the reply to a message, for a sender that repeats its request.
@@ -337,11 +349,17 @@ final class QueuePart: ActorPart {
     ) -> (operations: [TurnOperation], tell: () -> Void) {
         guard !messages.isEmpty else { return ([], {}) }
         let error = host.turns.publicError(error, of: "the run")
-        let operations = messages.flatMap {
-            deadLetter($0, host) + answer($0.requester, .failure(error), host)
+        var operations: [TurnOperation] = []
+        var failures = messages.map { ($0.number, error) }
+        // Nothing else may ever use a dead-letter queue, so new letters make the old ones expire.
+        for queue in Set(messages.compactMap { host.kind.queues[$0.queue]?.rules.deadLetter }).sorted() {
+            guard let (expired, expiry) = removeExpired(from: queue, host) else { continue }
+            operations += expired.flatMap { delete($0, with: expiry, host) }
+            failures += expired.map { ($0.number, expiry) }
         }
+        operations += messages.flatMap { deadLetter($0, host) + answer($0.requester, .failure(error), host) }
         return (
-            operations, { for message in messages { host.tellWaiters(of: message.number, .failure(error)) } }
+            operations, { for (number, error) in failures { host.tellWaiters(of: number, .failure(error)) } }
         )
     }
 

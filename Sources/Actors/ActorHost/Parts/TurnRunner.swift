@@ -42,9 +42,10 @@ struct TurnRunner {
     /// - Parameters:
     ///   - trace: the trace of the operation that causes the turn.
     ///   - others: the bytes that the caller adds to the record, besides the returned value.
+    ///   - isOnlyChance: whether nothing would repeat the turn, so that a full outbox must not fail it.
     ///   - body: returns no effects if it only read.
     func perform<Value>(
-        _ place: TurnPlace, in trace: TraceContext? = nil, others: Int = 0,
+        _ place: TurnPlace, in trace: TraceContext? = nil, others: Int = 0, isOnlyChance: Bool = false,
         _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
         let (database, before) = (parts.database.connection, host.instance.encodedState)
@@ -60,6 +61,9 @@ struct TurnRunner {
             if change != nil { try host.admission.require(.storage, for: "writing to the actor's database") }
             try checkSize(of: effects, returning: value, others: others + (change?.count ?? 0))
             try parts.each { try $0.check(effects, host) }
+            if !effects.posts.isEmpty {
+                try parts.outbox.checkRoom(for: effects.posts, mayOverfill: isOnlyChance, host)
+            }
             var turn = RecordableTurn(destroys: effects.destroys)
             if let state = effects.state { turn.operations.append(.set(.state, state)) }
             parts.each { $0.apply(effects, to: &turn, host) }
@@ -82,7 +86,8 @@ struct TurnRunner {
         _ name: String, in trace: TraceContext? = nil, failed: (any Error) -> Void = { _ in },
         _ body: () throws -> TurnEffects
     ) -> RecordableTurn? {
-        do { return try perform(.hook(name), in: trace) { ((), try body()) }.turn } catch {
+        do { return try perform(.hook(name), in: trace, isOnlyChance: true) { ((), try body()) }.turn } catch
+        {
             host.logger.error("\(name) of \(host.address) failed: \(error)")
             failed(error)
             return nil

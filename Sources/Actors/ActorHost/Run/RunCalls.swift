@@ -80,9 +80,9 @@ struct RunCalls {
             let (sent, operation) = run.host.post(message)
             return then(sent, operation)
         }
-        run.waits.begin(
-            .room(target: "\(message.target)"), at: node, until: (run.now + .milliseconds(250)).rawValue,
-            RunWaits.Wait(call: call, due: { post(message, at: node, call, then) }))
+        run.waits.beginForRoom(to: "\(message.target)", at: node, call) {
+            post(message, at: node, call, then)
+        }
     }
 
     private func awaitResponse(

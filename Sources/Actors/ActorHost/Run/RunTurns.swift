@@ -5,6 +5,11 @@ import WorkflowCore
 
 /// Performs the turns of a run.
 struct RunTurns {
+    /// The outbox was full, so the turn had no effect. It is time for another attempt.
+    struct Postponed: Error {
+        let node: WorkflowCore.Node
+    }
+
     let run: RunContext
 
     func perform(_ request: TurnRequest, _ call: OpenOperation<OperationResult>) throws {
@@ -14,8 +19,13 @@ struct RunTurns {
             if let (_, next, index) = request.answering { _ = run.messages.completionPlace(next, index) }
             return call.resume(.success(.recorded(value)))
         case .turn(.failed(let failure)): throw run.steps.error(at: node, failure)
-        default: break
+        default: try attempt(request, at: node, call)
         }
+    }
+
+    func attempt(
+        _ request: TurnRequest, at node: WorkflowCore.Node, _ call: OpenOperation<OperationResult>
+    ) throws {
         let (value, turn): (RecordedValue, RecordableTurn)
         do {
             if let (message, next, index) = request.answering {
@@ -27,6 +37,10 @@ struct RunTurns {
             }
             (value, turn) = try run.host.turns.perform(.turn(request.name), in: run.traces.trace(at: node)) {
                 try request.body(run.now)
+            }
+        } catch let error as ActorError where error.is(.outboxFull) {
+            return run.waits.beginForRoom(to: "another actor", at: node, call) {
+                call.resume(.failure(Postponed(node: node)))
             }
         } catch {
             if let reason = Self.stallReason(for: error) { throw run.stall(reason, cause: error) }

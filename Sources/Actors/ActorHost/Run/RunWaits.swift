@@ -33,6 +33,14 @@ struct RunWaits {
         run.host.report(.waitBegan)
     }
 
+    /// Calls `retry` after a short delay, in which a full outbox may drain.
+    func beginForRoom(
+        to target: String, at node: WorkflowCore.Node, _ call: OpenCall, retry: @escaping () -> Void
+    ) {
+        let deadline = (run.now + .milliseconds(250)).rawValue
+        begin(.room(target: target), at: node, until: deadline, Wait(call: call, due: retry))
+    }
+
     /// Begins a wait without reporting it to the host.
     @discardableResult
     func add(

@@ -279,7 +279,7 @@ struct StepRunner {
                 turn = try run.host.streams.committing(step.streamWriter) {
                     try run.host.turns.perform(
                         .commit(step.request.name), in: run.traces.trace(at: step.node),
-                        others: 2 * bytes.count
+                        others: 2 * bytes.count, isOnlyChance: true
                     ) {
                         ((), try commitTurn(result, run.now))
                     }.turn

@@ -56,8 +56,23 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
-        try await run.work(request.name, in: request.scope) {
-            try RunTurns(run: self.run).perform(request, $0)
+        do {
+            return try await run.work(request.name, in: request.scope) {
+                try RunTurns(run: self.run).perform(request, $0)
+            }
+        } catch let postponed as RunTurns.Postponed {
+            return try await retry(request, at: postponed.node)
+        }
+    }
+
+    @concurrent private func retry(_ request: TurnRequest, at node: Node) async throws -> OperationResult {
+        while true {
+            do {
+                return try await run.work(request.name, in: request.scope) { call in
+                    try self.run.requireOpen(request.scope)
+                    try RunTurns(run: self.run).attempt(request, at: node, call)
+                }
+            } catch is RunTurns.Postponed {}
         }
     }
 

@@ -96,6 +96,27 @@ struct QueuePartTests {
         #expect(queues.mailbox.counts.filter { $0.count > 0 }.map(\.queue) == ["failed"])
     }
 
+    @Test func retentionCountsFromTheEndOfTheDelay() throws {
+        let delivery = MessageDelivery(delayMicros: 120_000_000, priority: 0, deduplicationKey: nil)
+        #expect(try queues.receive(Array("1".utf8), to: "quotes", delivery, position: { .wake(at: 0) }, host))
+        let counts = [100, 70, 20].map { seconds in
+            host.now = host.now + .seconds(seconds)
+            queues.reveal(in: "quotes", at: host.now.rawValue)
+            queues.expire(in: ["quotes"], host)
+            return queues.mailbox.count
+        }
+        #expect(counts == [1, 1, 0])
+    }
+
+    @Test func aNewDeadLetterMakesOldOnesExpire() {
+        for _ in 0..<2 {
+            host.now = host.now + .days(2)
+            send("1")
+            _ = queues.fail(take(from: host).map(TakenMessage.init), ActorError.overloaded, host)
+        }
+        #expect(queues.mailbox.count(in: "failed") == 1)
+    }
+
     @Test func aFullDeadLetterQueueLosesNoMessage() throws {
         let capacity = try #require(host.kind.queues["failed"]?.rules.capacity)
         for _ in 0...capacity {

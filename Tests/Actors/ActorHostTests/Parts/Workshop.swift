@@ -6,7 +6,7 @@ struct Workshop: DurableActor {
 
     struct Queues: Declarations {
         let jobs = Queue<Int>(capacity: 2, deadLetter: "failed")
-        let failed = Queue<Int>()
+        let failed = Queue<Int>(retention: .days(1))
         let quotes = CompletableQueue<Int, Int>(retention: .seconds(60))
     }
 
