@@ -30,8 +30,9 @@ struct LabActor: DurableActor {
         let many = Queue<Int>(capacity: 10_000)
         let tasks = CompletableQueue<String, String>(
             attempts: 3, visibility: .seconds(10), deadLetter: "failures")
-        let orders = Queue<String>(deadLetter: "failures")
-        let parcels = Queue<String>(attempts: 2, deadLetter: "failures")
+        let orders = Queue<String>(deadLetter: "rejects")
+        let parcels = Queue<String>(attempts: 2, deadLetter: "rejects")
+        let rejects = Queue<String>()
         let chores = Queue<String>(attempts: 2)
         let failures = Queue<String>(capacity: 2)
         let brief = CompletableQueue<String, String>(retention: .seconds(60))

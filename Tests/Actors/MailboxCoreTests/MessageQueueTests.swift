@@ -78,12 +78,12 @@ import TimeAndChance
                 case 0:
                     let time = now - any(0...20)
                     let expired = queue.expire(before: time).sorted { $0.number < $1.number }
-                    #expect(expired == model.filter { $0.enqueuedAt < time })
-                    model.removeAll { $0.enqueuedAt < time }
+                    #expect(expired == model.filter { $0.availableAt < time })
+                    model.removeAll { $0.availableAt < time }
                 case 1:
                     queue.show(at: now)
-                    for index in model.indices where model[index].visibleAt <= now {
-                        model[index].visibleAt = 0
+                    for index in model.indices where 1...now ~= model[index].visibleAt {
+                        model[index].reveal()
                     }
                 case 2 where !model.isEmpty: queue.remove(model.remove(at: Int(any(0...99)) % model.count))
                 case 3: if let taken = queue.popFirst() { model.removeAll { $0 == taken } }
