@@ -314,6 +314,8 @@ extension ActorHost {
                 let waited = start.duration(to: .now)
                 for shard in shards {
                     shard.executor.post { [self] in
+                        // A busy shard may not have ended a round since the stop began.
+                        shard.stop.advance(shard.live)
                         let delay = shard.stop.delay
                         requestedStopDelay.withLock { $0 = max($0, delay) }
                         if delay <= waited { shard.stop.giveUpSteps() }
