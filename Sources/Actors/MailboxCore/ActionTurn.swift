@@ -37,6 +37,12 @@ public struct ActionTurn: Hashable, Sendable {
         return writer.bytes
     }
 
+    /// The encoded identity of the request in a turn's identifier.
+    public static func request(inID id: [UInt8]) throws(WireError) -> [UInt8] {
+        var reader = ByteReader(id)
+        return try reader.blob()
+    }
+
     /// The bounds of the identifiers of all turns of one request.
     public static func range(of request: RequestIdentityID) -> (from: [UInt8], through: [UInt8]) {
         var writer = ByteWriter(capacity: 32)

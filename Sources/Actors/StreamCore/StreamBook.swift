@@ -124,7 +124,7 @@ package struct StreamBook: Sendable {
             try Self.check(name: name)
             let state = states[name] ?? streams[name]?.header.state
             if case .append(_, let value) = change {
-                guard state != .finished else { throw .streamEnded(name) }
+                guard state != .finished, state != .endedWithRun else { throw .streamEnded(name) }
                 guard value.count <= Self.valueBytesMax else {
                     throw .tooLarge("the value for stream \"\(name)\"", limit: Self.valueBytesMax)
                 }
@@ -209,9 +209,11 @@ package struct StreamBook: Sendable {
                 || step.indices.contains { step[$0] == "/" && paths.contains(String(step[..<$0])) }
         }
         var rewound: [String: [Int]] = [:]
-        for (name, log) in streams where [.open, .endedWithRun].contains(log.header.state) {
-            rewound[name] = try log.contents(after: nil, fetch).attempts
+        for (name, log) in streams where log.header.state != .replaceable {
+            let attempts = try log.contents(after: nil, fetch).attempts
                 .filter { $0.outcome == .completed && isRewound($0.step) }.map(\.id)
+            // A finished stream continues only if one of its writers runs again.
+            if log.header.state != .finished || !attempts.isEmpty { rewound[name] = attempts }
         }
         for name in streams.keys.sorted() {
             setState(rewound[name] == nil ? .replaceable : .open, of: name)

@@ -22,7 +22,7 @@ package struct StreamHeader: Hashable, Sendable {
         case open = 0
         /// The actor's code ended the stream. Writes fail until a turn opens the stream again.
         case finished = 1
-        /// The end of the run ended the stream. If the run resumes, the stream continues.
+        /// The end of the run ended the stream. Writes fail, and if the run resumes, the stream continues.
         case endedWithRun = 2
         /// The stream has ended, and the next write starts it afresh.
         case replaceable = 3

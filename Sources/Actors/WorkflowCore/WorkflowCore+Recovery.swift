@@ -13,6 +13,18 @@ public struct RunRecovery: Hashable, Sendable {
     /// The run does not go on: it has failed, and what could not be undone is tried again.
     public var isRollback = false
 
+    /// The operations that are deleted with everything inside them. A scope that keeps an entry is reopened
+    /// instead.
+    public func discardedPaths(in entries: [HistoryEntry]) -> [HistoryPath] {
+        var reopened: Set<[PathComponent]> = []
+        for entry in entries where !deleted.contains(entry.sequence) {
+            var scope = entry.path.components.dropLast()
+            while !scope.isEmpty, reopened.insert(Array(scope)).inserted { scope.removeLast() }
+        }
+        return entries.filter { deleted.contains($0.sequence) }.map(\.path)
+            .filter { !reopened.contains($0.components) }
+    }
+
     /// The whole history as it is then.
     public func applied(to entries: [HistoryEntry]) -> [HistoryEntry] {
         let replacements = Dictionary(changed.map { ($0.sequence, $0) }, uniquingKeysWith: { $1 })

@@ -21,7 +21,7 @@ private final class Gate: Sendable {
 }
 
 private struct Author: DurableActor {
-    enum Input: String, Codable { case plain, flaky, gated, racing, failing, silent, large }
+    enum Input: String, Codable { case plain, flaky, gated, racing, failing, silent, large, forked }
     struct State: DurableState { var text = "" }
     struct Queues: Declarations { let skip = Queue<Bool>() }
 
@@ -52,6 +52,13 @@ private struct Author: DurableActor {
             }
             let skip = Branch<Self, Bool>("skip") { try await $0.next("skip", from: \.skip).body }
             _ = try await workflow.race("race", write, skip)
+        case .forked:
+            try await workflow.forEach("parts", over: ["a", "b"]) { branch, part in
+                try await branch.step("write", retry: .upTo(1)) { attempt in
+                    try await attempt.emit(part, to: story)
+                    if part == "b", attempt.number == 1 { throw Unretryable("not yet") }
+                }
+            }
         case .large:
             try await workflow.step("write") { attempt in
                 for number in 0..<200 {
@@ -220,6 +227,16 @@ private func errorCode(_ events: StreamEvents<String>) async -> String? {
         gate.open()
         try await node.settle()
         #expect(try await author.events(of: story).contents().attempts.map(\.values) == [["a", "b", "c"]])
+    }
+
+    @Test func aRecoveryKeepsTheValuesOfBranchesThatDoNotRunAgain() async throws {
+        let node = try await TestNode(Press())
+        let author = node.client.author("a")
+        _ = try await start(.forked, on: node.client)
+        try await node.settle()
+        try await author.steer(.recover)
+        try await node.settle()
+        #expect(try await author.events(of: story).contents().values.sorted() == ["a", "b"])
     }
 
     @Test func aRewindAbandonsACompletedAttempt() async throws {

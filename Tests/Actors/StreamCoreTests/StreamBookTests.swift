@@ -99,6 +99,26 @@ import TimeAndChance
         #expect(StreamContents(events: try streams.read() ?? []).values.count == 2)
     }
 
+    @Test mutating func aRewindContinuesAFinishedStreamOfARewoundStep() throws {
+        for (value, step) in ["intro", "body"].enumerated() {
+            let writer = StreamBook.Writer(step: step, number: 1)
+            try streams.book.emit(json(value), to: stream(), by: writer)
+            streams.book.end(writer, nil)
+        }
+        try streams.turn(.finish(stream(), .finished))
+        streams.store()
+        try streams.book.resume(streams.fetch, discarding: ["body"])
+        try streams.turn(.append(stream(), json(2)))
+        streams.store()
+        #expect(StreamContents(events: try streams.read() ?? []).values == [json(0), json(2)])
+    }
+
+    @Test mutating func aStreamThatEndedWithTheRunRejectsWrites() throws {
+        try streams.turn(.append(stream(), json(1)))
+        streams.book.endAll(.finished, at: 0)
+        #expect(errorCode { try streams.turn(.append(stream(), json(2))) } == "stream.ended")
+    }
+
     @Test mutating func aRestartedRunStartsItsStreamsAfresh() throws {
         try streams.turn(.append(stream(), json(1)), .finish(stream("b"), .finished))
         streams.book.restart(at: 0)

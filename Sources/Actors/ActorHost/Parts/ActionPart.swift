@@ -17,8 +17,9 @@ final class ActionPart: ActorPart, ActionOwner {
     /// In the order of their start, and therefore of their deadlines.
     private(set) var running: [RunningAction] = []
     private var startCount: UInt64 = 0
-    /// The results of the turns of unfinished actions; nil until they are read from storage.
-    private var turnResults: [[UInt8]: [UInt8]]?
+    /// The results of the turns of unfinished actions, by request and by identifier; nil until they are read
+    /// from storage.
+    private var turnResults: [[UInt8]: [[UInt8]: ActionTurn]]?
     private let deduplication: DeduplicationPart
 
     init(_ deduplication: DeduplicationPart) { self.deduplication = deduplication }
@@ -113,7 +114,7 @@ final class ActionPart: ActorPart, ActionOwner {
         // The key must be bound before the action has any effect: its turns and its calls to other services
         // are identified by the key, even if the action fails or the node crashes.
         let binding = deduplication.bindKey(of: request.request, host)
-        if !binding.isEmpty { host.record(binding) {} }
+        if !binding.isEmpty { host.record(deleteExpiredTurnResults(of: action.identity, host) + binding) {} }
         return true
     }
 
@@ -184,8 +185,8 @@ final class ActionPart: ActorPart, ActionOwner {
         guard let place = action.nextTurn(name) else {
             return resume(.failure(TurnNameReused(name: name ?? "")))
         }
-        let id = action.identity.map { ActionTurn.id($0, place) }
-        if let id, let value = turnResults?[id] {
+        let key = action.identity.map { (request: $0.encoded, id: ActionTurn.id($0, place)) }
+        if let key, let value = turnResults?[key.request]?[key.id]?.value {
             return host.whenCommitted { resume(.success(.recorded(value))) }
         }
         do {
@@ -194,13 +195,10 @@ final class ActionPart: ActorPart, ActionOwner {
                 try body(host.now)
             }
             var extra: [TurnOperation] = []
-            if let id {
-                turnResults?[id] = value.bytes
-                extra = [
-                    .put(
-                        .actionTurn, id: id, ActionTurn(time: host.now.rawValue, value: value.bytes).encoded()
-                    )
-                ]
+            if let key {
+                let result = ActionTurn(time: host.now.rawValue, value: value.bytes)
+                turnResults?[key.request, default: [:]][key.id] = result
+                extra = [.put(.actionTurn, id: key.id, result.encoded())]
             }
             host.touch()
             host.record(turn, also: extra) { resume(.success(.fresh(value.value))) }
@@ -219,13 +217,13 @@ final class ActionPart: ActorPart, ActionOwner {
 
     private func loadTurnResults(_ host: any PartHost) throws {
         guard turnResults == nil else { return }
-        var results: [[UInt8]: [UInt8]] = [:]
+        var results: [[UInt8]: [[UInt8]: ActionTurn]] = [:]
         for item in try host.storage.items(in: .actionTurn) {
             let turn = try ActionTurn.decode(item.body)
             if turn.time &+ DeduplicationCore.retentionMicros < host.now.rawValue {
                 host.recordInBatches([.delete(.actionTurn, id: item.id)])
             } else {
-                results[item.id] = turn.value
+                results[try ActionTurn.request(inID: item.id), default: [:]][item.id] = turn
             }
         }
         turnResults = results
@@ -233,12 +231,21 @@ final class ActionPart: ActorPart, ActionOwner {
 
     /// Returns the operations that delete the stored results of a request's turns.
     func deleteTurnResults(of identity: RequestIdentityID?) -> [TurnOperation] {
-        guard let identity else { return [] }
+        guard let identity, turnResults?.removeValue(forKey: identity.encoded) != nil else { return [] }
         let range = ActionTurn.range(of: identity)
-        let own = (turnResults ?? [:]).keys.filter { $0.starts(with: range.from) }
-        guard !own.isEmpty else { return [] }
-        for id in own { turnResults?[id] = nil }
         return [.deleteRange(.actionTurn, from: range.from, through: range.through)]
+    }
+
+    /// Deletes the results that an earlier request has left under a key which is being bound again. They are
+    /// slightly younger than that request's expired key. Recent results belong to a retry from before format
+    /// version 3, and stay.
+    private func deleteExpiredTurnResults(
+        of identity: RequestIdentityID?, _ host: any PartHost
+    ) -> [TurnOperation] {
+        guard let identity, let oldest = turnResults?[identity.encoded]?.values.map(\.time).min(),
+            oldest &+ DeduplicationCore.retentionMicros / 2 < host.now.rawValue
+        else { return [] }
+        return deleteTurnResults(of: identity)
     }
 }
 

@@ -330,8 +330,9 @@ struct RunReset {
 
     /// Continues the streams that ended with the run, and abandons the attempts that will run again.
     fileprivate func resumeStreams(for recovery: RunRecovery) throws {
-        let discarded = run.state.core.history.entries.lazy.filter { recovery.deleted.contains($0.sequence) }
-        try run.host.streams.runResumed(discarding: Set(discarded.map(\.path.description)), run.host)
+        try run.host.streams.runResumed(
+            discarding: Set(recovery.discardedPaths(in: run.state.core.history.entries).map(\.description)),
+            run.host)
     }
 
     fileprivate func apply(_ recovery: RunRecovery) -> [TurnOperation] {

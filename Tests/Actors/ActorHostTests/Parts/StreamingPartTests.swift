@@ -31,11 +31,13 @@ struct StreamingPartTests {
 
     init() throws { host = try FakeHost(Workshops()) }
 
-    private func start(credit: Int = 100, key: String? = nil) -> (FakeRequest, ReplyChannel) {
+    private func start(
+        credit: Int = 100, key: String? = nil, target: String = "/"
+    ) -> (FakeRequest, ReplyChannel) {
         let channel = ReplyChannel(StreamStart(credit: credit)) { [reader] part in
             reader.parts.withLock { $0.append(part) }
         }
-        let operation = ActorRequest.Operation.http(RawRequest(method: "GET", target: "/"))
+        let operation = ActorRequest.Operation.http(RawRequest(method: "GET", target: target))
         var request = ActorRequest(target: host.address, operation: operation, identity: key.map { .key($0) })
         request.stream = channel
         let call = FakeRequest(request)
@@ -79,6 +81,24 @@ struct StreamingPartTests {
         let (second, _) = start(key: "k")
         #expect(first.outcome == "stream.interrupted" && second.outcome == nil)
         #expect(host.tasks.map(\.events) == [["cancel"], []])
+    }
+
+    @Test func anotherRequestUnderAnExpiredKeyRunsItsTurns() throws {
+        var turns = 0
+        for target in ["/one", "/two"] {
+            _ = start(key: "k", target: target)
+            let action = try #require(host.tasks.last).action
+            let body = { (_: Timestamp) in
+                turns += 1
+                return (RecordedValue(bytes: [49], value: 1), TurnEffects())
+            }
+            host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
+            // The request ends later than it began, so its results outlive its key.
+            host.now = host.now + .hours(2)
+            host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
+            host.now = host.now + .hours(23)
+        }
+        #expect(turns == 2)
     }
 
     @Test func theResultsOfTurnsExpireWithoutHibernation() throws {
