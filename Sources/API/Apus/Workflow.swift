@@ -81,7 +81,7 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
     }
 
     /// Makes the idempotency keys and random numbers of `body` depend on a recorded result, which can be
-    /// different after a restore. Later operations keep theirs, unless `body` takes a message.
+    /// different after a restore. Later operations keep theirs, unless `body` takes a message or throws.
     package mutating func derivingKeys<Value>(
         from result: String, _ body: (inout Workflow) async throws -> Value
     ) async throws -> Value {

@@ -32,7 +32,7 @@ public struct QueuedMessage: Hashable, Sendable {
     /// The number that it had before it first moved to a dead-letter queue or back; nil if it never moved.
     public var origin: UInt64?
 
-    /// The former `visibleAt` of a message whose delay has ended. It is not stored.
+    /// The former `visibleAt` of a message whose delay has ended. It is stored as `visibleAt`.
     private var revealedAt: UInt64 = 0
 
     /// Identifies the message across such moves.
@@ -72,7 +72,7 @@ public struct QueuedMessage: Hashable, Sendable {
         priority == other.priority ? number < other.number : priority > other.priority
     }
 
-    private var isPlain: Bool { visibleAt == 0 && priority == 0 && delivery == 1 }
+    private var isPlain: Bool { visibleAt == 0 && revealedAt == 0 && priority == 0 && delivery == 1 }
 
     public func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + 48)
@@ -84,7 +84,7 @@ public struct QueuedMessage: Hashable, Sendable {
         writer.varint(enqueuedAt)
         writer.optional(requester) { $0.blob($1) }
         if version > 1 {
-            writer.varint(visibleAt)
+            writer.varint(max(visibleAt, revealedAt))
             writer.byte(priority)
             writer.varint(delivery)
         }

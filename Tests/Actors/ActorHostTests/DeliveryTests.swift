@@ -147,21 +147,29 @@ struct DeliveryTests {
         node.host.abandon()
     }
 
-    @Test("A full outbox makes a run's turn wait, and does not fail a step's commit")
-    func fullOutboxInTurns() async throws {
+    @Test(
+        "A full outbox does not fail a run's turns, and the run waits after each", arguments: [false, true])
+    func fullOutboxInTurns(startsWithStep: Bool) async throws {
         let node = try Node(holds: false) { workflow, _ in
             guard workflow.key.parts == ["a"] else { return }
             _ = try await workflow.next("start", from: \.numbers)
-            try await workflow.step("step") {
-            } commit: { turn in
-                turn.send(1, to: \.many, of: \Lab.lab, key: "e")
+            for isStep in [startsWithStep, !startsWithStep] {
+                if isStep {
+                    try await workflow.step("step") {
+                    } commit: { turn in
+                        turn.send(1, to: \.many, of: \Lab.lab, key: "e")
+                    }
+                } else {
+                    try await workflow.turn("turn") { $0.send(2, to: \.many, of: \Lab.lab, key: "e") }
+                }
             }
-            try await workflow.turn("turn") { $0.send(2, to: \.many, of: \Lab.lab, key: "e") }
         }
         node.take(try node.partition("a"))
         for _ in 0..<4 { _ = try await node.act("a", "spread", 1_024) }
         _ = try await node.perform("a", .send(queue: "numbers", body: Payload("1")))
-        try await node.until("the run waits") { try await node.describe("a").contains("room for a message") }
+        try await node.until("the run waits") {
+            try await node.describe("a").contains("room for a message to lab/e")
+        }
         node.take(try node.partition("e"))
         node.host.retryMessages(to: try node.partition("e"))
         try await node.until("all have come") { try await node.describe("e").contains(#""many":4098"#) }

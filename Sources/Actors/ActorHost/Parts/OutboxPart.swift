@@ -30,12 +30,12 @@ final class OutboxPart: ActorPart {
     /// Checks the messages of one record against every limit.
     func check(_ posts: [OutgoingPost], _ host: any TurnHost) throws(ActorError) {
         try checkSizes(of: posts)
-        try checkRoom(for: posts, mayOverfill: false, host)
+        try checkRoom(for: posts, mayExceedLimit: false, host)
     }
 
-    func checkRoom(for posts: [OutgoingPost], mayOverfill: Bool, _ host: any TurnHost) throws(ActorError) {
+    func checkRoom(for posts: [OutgoingPost], mayExceedLimit: Bool, _ host: any TurnHost) throws(ActorError) {
         do { try host.checkRoom(for: posts.map(host.message)) } catch {
-            guard mayOverfill, error.is(.outboxFull) else { throw error }
+            guard mayExceedLimit, error.is(.outboxFull) else { throw error }
         }
     }
 

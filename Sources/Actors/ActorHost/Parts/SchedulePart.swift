@@ -140,7 +140,7 @@ final class SchedulePart: ActorPart {
     /// an action can change its own schedule.
     private func perform(_ firing: Firing, _ advance: [TurnOperation], _ host: any TurnHost) {
         do {
-            var (output, turn) = try host.turns.perform(.action(firing.action), isOnlyChance: true) {
+            var (output, turn) = try host.turns.perform(.action(firing.action), mayExceedOutboxLimit: true) {
                 let (output, effects) = try host.instance.perform(
                     firing.action, input: firing.input, now: host.now, scheduledAt: firing.due, caller: nil)
                 return (output, effects ?? TurnEffects())

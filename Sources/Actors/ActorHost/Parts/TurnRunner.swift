@@ -42,10 +42,11 @@ struct TurnRunner {
     /// - Parameters:
     ///   - trace: the trace of the operation that causes the turn.
     ///   - others: the bytes that the caller adds to the record, besides the returned value.
-    ///   - isOnlyChance: whether nothing would repeat the turn, so that a full outbox must not fail it.
+    ///   - mayExceedOutboxLimit: true if no caller could repeat the turn after `outbox.full`.
     ///   - body: returns no effects if it only read.
     func perform<Value>(
-        _ place: TurnPlace, in trace: TraceContext? = nil, others: Int = 0, isOnlyChance: Bool = false,
+        _ place: TurnPlace, in trace: TraceContext? = nil, others: Int = 0,
+        mayExceedOutboxLimit: Bool = false,
         _ body: () throws -> (Value, TurnEffects?)
     ) throws -> (value: Value, turn: RecordableTurn) {
         let (database, before) = (parts.database.connection, host.instance.encodedState)
@@ -62,7 +63,7 @@ struct TurnRunner {
             try checkSize(of: effects, returning: value, others: others + (change?.count ?? 0))
             try parts.each { try $0.check(effects, host) }
             if !effects.posts.isEmpty {
-                try parts.outbox.checkRoom(for: effects.posts, mayOverfill: isOnlyChance, host)
+                try parts.outbox.checkRoom(for: effects.posts, mayExceedLimit: mayExceedOutboxLimit, host)
             }
             var turn = RecordableTurn(destroys: effects.destroys)
             if let state = effects.state { turn.operations.append(.set(.state, state)) }
@@ -86,8 +87,9 @@ struct TurnRunner {
         _ name: String, in trace: TraceContext? = nil, failed: (any Error) -> Void = { _ in },
         _ body: () throws -> TurnEffects
     ) -> RecordableTurn? {
-        do { return try perform(.hook(name), in: trace, isOnlyChance: true) { ((), try body()) }.turn } catch
-        {
+        do {
+            return try perform(.hook(name), in: trace, mayExceedOutboxLimit: true) { ((), try body()) }.turn
+        } catch {
             host.logger.error("\(name) of \(host.address) failed: \(error)")
             failed(error)
             return nil

@@ -23,6 +23,7 @@ final class RunState: @unchecked Sendable {
     var compensations = Compensations.State()
     var forks = ForkRunner.State()
     var stops = StopGate.State()
+    let outbox = OutboxGate.State()
     var permits = StepPermits.State()
     var waits = RunWaits.State()
     var traces = RunTraces.State()
@@ -52,6 +53,7 @@ struct RunContext: Sendable {
     var compensations: Compensations { Compensations(run: self) }
     var forks: ForkRunner { ForkRunner(run: self) }
     var stops: StopGate { StopGate(run: self) }
+    var outbox: OutboxGate { OutboxGate(run: self) }
     var permits: StepPermits { StepPermits(run: self) }
     var waits: RunWaits { RunWaits(run: self) }
     var traces: RunTraces { RunTraces(run: self) }

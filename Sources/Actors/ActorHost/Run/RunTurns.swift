@@ -5,11 +5,6 @@ import WorkflowCore
 
 /// Performs the turns of a run.
 struct RunTurns {
-    /// The outbox was full, so the turn had no effect. It is time for another attempt.
-    struct Postponed: Error {
-        let node: WorkflowCore.Node
-    }
-
     let run: RunContext
 
     func perform(_ request: TurnRequest, _ call: OpenOperation<OperationResult>) throws {
@@ -19,13 +14,8 @@ struct RunTurns {
             if let (_, next, index) = request.answering { _ = run.messages.completionPlace(next, index) }
             return call.resume(.success(.recorded(value)))
         case .turn(.failed(let failure)): throw run.steps.error(at: node, failure)
-        default: try attempt(request, at: node, call)
+        default: break
         }
-    }
-
-    func attempt(
-        _ request: TurnRequest, at node: WorkflowCore.Node, _ call: OpenOperation<OperationResult>
-    ) throws {
         let (value, turn): (RecordedValue, RecordableTurn)
         do {
             if let (message, next, index) = request.answering {
@@ -35,12 +25,10 @@ struct RunTurns {
                     throw MessageAlreadyCompleted(number: message.number)
                 }
             }
-            (value, turn) = try run.host.turns.perform(.turn(request.name), in: run.traces.trace(at: node)) {
+            (value, turn) = try run.host.turns.perform(
+                .turn(request.name), in: run.traces.trace(at: node), mayExceedOutboxLimit: true
+            ) {
                 try request.body(run.now)
-            }
-        } catch let error as ActorError where error.is(.outboxFull) {
-            return run.waits.beginForRoom(to: "another actor", at: node, call) {
-                call.resume(.failure(Postponed(node: node)))
             }
         } catch {
             if let reason = Self.stallReason(for: error) { throw run.stall(reason, cause: error) }
@@ -54,6 +42,7 @@ struct RunTurns {
         let reply =
             try request.answering.map { try run.messages.completion(of: $0, value.bytes) } ?? RunChange()
         run.host.record(turn, also: [entry] + reply.operations, reply.committed)
+        run.outbox.note(turn)
         run.waits.afterRecord { call.resume(.success(.fresh(value.value))) }
     }
 

@@ -279,7 +279,7 @@ struct StepRunner {
                 turn = try run.host.streams.committing(step.streamWriter) {
                     try run.host.turns.perform(
                         .commit(step.request.name), in: run.traces.trace(at: step.node),
-                        others: 2 * bytes.count, isOnlyChance: true
+                        others: 2 * bytes.count, mayExceedOutboxLimit: true
                     ) {
                         ((), try commitTurn(result, run.now))
                     }.turn
@@ -295,6 +295,7 @@ struct StepRunner {
             return step.resume(.success(result))
         }
         run.host.record(turn, also: operations) { step.resume(.success(result)) }
+        if !turn.posts.isEmpty { run.outbox.note(turn) }
     }
 
     /// The effect has happened, so it is never repeated: the step keeps its result and stalls or fails.

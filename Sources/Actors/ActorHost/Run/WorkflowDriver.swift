@@ -35,7 +35,8 @@ final class WorkflowDriver: RunDriver {
 
     /// Equivalent to `RunContext.operation`, with fewer closures, because steps are the hot path.
     @concurrent func step(_ request: StepRequest) async throws -> OperationResult {
-        try await withUnsafeThrowingContinuation { continuation in
+        if run.outbox.isClosed { try await run.outbox.pass(in: request.scope) }
+        return try await withUnsafeThrowingContinuation { continuation in
             let executor = run.host.executor
             let entry = executor.enter()
             guard entry.isInside, !run.host.isInTurn else {
@@ -56,23 +57,9 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
-        do {
-            return try await run.work(request.name, in: request.scope) {
-                try RunTurns(run: self.run).perform(request, $0)
-            }
-        } catch let postponed as RunTurns.Postponed {
-            return try await retry(request, at: postponed.node)
-        }
-    }
-
-    @concurrent private func retry(_ request: TurnRequest, at node: Node) async throws -> OperationResult {
-        while true {
-            do {
-                return try await run.work(request.name, in: request.scope) { call in
-                    try self.run.requireOpen(request.scope)
-                    try RunTurns(run: self.run).attempt(request, at: node, call)
-                }
-            } catch is RunTurns.Postponed {}
+        if run.outbox.isClosed { try await run.outbox.pass(in: request.scope) }
+        return try await run.work(request.name, in: request.scope) {
+            try RunTurns(run: self.run).perform(request, $0)
         }
     }
 
