@@ -104,7 +104,7 @@ package struct StreamBook: Sendable {
             switch change {
             case .open(let settings): open(settings)
             case .append(let settings, let value):
-                open(settings)
+                openForWrite(settings)
                 append(.value(value, attempt: nil), to: name)
             case .finish(let settings, let end):
                 if streams[name] == nil { open(settings) }
@@ -162,7 +162,7 @@ package struct StreamBook: Sendable {
             return append(.value(value, attempt: attempt), to: name)
         }
         try check([.append(settings, value)])
-        open(settings)
+        openForWrite(settings)
         let attempt = (streams[name]?.header.attemptCount ?? 0) + 1
         streams[name]?.header.attemptCount = attempt
         streams[name]?.header.running.append(attempt)
@@ -208,18 +208,23 @@ package struct StreamBook: Sendable {
             paths.contains(step)
                 || step.indices.contains { step[$0] == "/" && paths.contains(String(step[..<$0])) }
         }
-        var rewound: [String: [Int]] = [:]
+        var contents: [String: (rewound: [Int], end: StreamEnd?)] = [:]
         for (name, log) in streams where log.header.state != .replaceable {
-            let attempts = try log.contents(after: nil, fetch).attempts
-                .filter { $0.outcome == .completed && isRewound($0.step) }.map(\.id)
-            // A finished stream continues only if one of its writers runs again.
-            if log.header.state != .finished || !attempts.isEmpty { rewound[name] = attempts }
+            let stored = try log.contents(after: nil, fetch)
+            let rewound = stored.attempts.filter { $0.outcome == .completed && isRewound($0.step) }
+            contents[name] = (rewound.map(\.id), stored.end)
         }
-        for name in streams.keys.sorted() {
-            setState(rewound[name] == nil ? .replaceable : .open, of: name)
-            for attempt in rewound[name] ?? [] {
-                append(.abandoned(attempt: attempt, reason: .rewound), to: name)
+        for (name, (rewound, end)) in contents.sorted(by: { $0.key < $1.key }) {
+            guard let header = streams[name]?.header else { continue }
+            let isFinished = header.state == .finished || header.state == .rewound
+            if isFinished, rewound.isEmpty {
+                if header.state == .finished { setState(.replaceable, of: name) }
+                continue
             }
+            setState(.open, of: name)
+            for attempt in rewound { append(.abandoned(attempt: attempt, reason: .rewound), to: name) }
+            // The repeated code may never write to this stream, so it stays closed until then.
+            if isFinished { finish(name, end ?? .finished, as: .rewound, at: header.endedAt) }
         }
     }
 
@@ -241,6 +246,11 @@ package struct StreamBook: Sendable {
     }
 
     // MARK: One stream
+
+    private mutating func openForWrite(_ settings: StreamSettings) {
+        if streams[settings.name]?.header.state == .rewound { setState(.open, of: settings.name) }
+        open(settings)
+    }
 
     private mutating func open(_ settings: StreamSettings) {
         let name = settings.name

@@ -26,6 +26,9 @@ package struct StreamHeader: Hashable, Sendable {
         case endedWithRun = 2
         /// The stream has ended, and the next write starts it afresh.
         case replaceable = 3
+        /// The stream was finished, and then a step that wrote to it was rewound. The next write continues
+        /// the stream, unless a turn opens it first.
+        case rewound = 4
     }
 
     /// Consecutive events that are deleted together.

@@ -113,6 +113,22 @@ import TimeAndChance
         #expect(StreamContents(events: try streams.read() ?? []).values == [json(0), json(2)])
     }
 
+    @Test mutating func aRewoundStreamStaysClosedUntilItIsUsedAndCanStartAfresh() throws {
+        try streams.turn(.open(stream()), .append(stream(), json(0)))
+        try streams.book.emit(json(1), to: stream(), by: first)
+        streams.book.end(first, nil)
+        try streams.turn(.finish(stream(), .finished))
+        for _ in 0..<2 {
+            streams.store()
+            try streams.book.resume(streams.fetch, discarding: ["ask"])
+        }
+        streams.store()
+        #expect(try streams.text() == "0 1=ask 1:1 1:completed 1:rewound end:finished")
+        try streams.turn(.open(stream()), .append(stream(), json(0)))
+        streams.store()
+        #expect(try streams.text() == "0")
+    }
+
     @Test mutating func aStreamThatEndedWithTheRunRejectsWrites() throws {
         try streams.turn(.append(stream(), json(1)))
         streams.book.endAll(.finished, at: 0)
