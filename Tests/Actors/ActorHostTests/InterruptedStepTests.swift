@@ -84,6 +84,42 @@ struct InterruptedStepTests {
         }
     }
 
+    @Test("W81: the history keeps the keys of many steps that a rewind interrupts")
+    func manyInterruptedSteps() async throws {
+        let missing = try await live { workflow, log in
+            try await workflow.step("price") {}
+            _ = try await workflow.forEach("orders", over: Array(0..<60)) { branch, _ in
+                try await branch.step("charge", timeout: nil) {
+                    log.note("charge")
+                    try await Task.sleep(for: .seconds(3_600))
+                }
+            }
+        } _: { node -> Int in
+            try await node.create()
+            try await node.until("all charges begin") { node.effects.entries.count == 60 }
+            let keys = node.effects.entries.map(\.idempotencyKey)
+            _ = try await outcome(of: .rewind(step: "price"), node)
+            node.crash()
+            let history = try await node.history("lab", "a")
+            return keys.count { !history.contains($0) }
+        }
+        #expect(missing == 0)
+    }
+
+    @Test("W54 W81: a restart reports that a stalled run cannot compensate its interrupted step")
+    func restartOfAStalledRun() async throws {
+        let detail = try await live(Self.order) { node -> String in
+            try await startCharging(node)
+            _ = try await outcome(of: .pause(reason: ""), node)
+            try node.deploy(
+                Lab(node.effects) { workflow, _ in try await workflow.sleep("reserve", for: .zero) })
+            _ = try await outcome(of: .resume, node)
+            #expect(try await node.end() == "stalled")
+            return try await outcome(of: .restart(), node)
+        }
+        #expect(detail.contains("outcome unknown") && detail.contains("cannot compensate"), "\(detail)")
+    }
+
     @Test("W81: a preview lists the running step and does not interrupt it")
     func preview() async throws {
         let detail = try await live { workflow, log in

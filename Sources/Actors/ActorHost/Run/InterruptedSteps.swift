@@ -32,5 +32,5 @@ struct InterruptedSteps {
         return "; interrupted steps, outcome unknown: " + steps.joined(separator: ", ") + more
     }
 
-    private static let listedMax = 20
+    private static let listedMax = 200
 }

@@ -169,7 +169,7 @@ struct RunCommands {
         var interrupted = InterruptedSteps(in: entries)
         interrupted.keep(plan.recovery.deleted)
         let outcome =
-            "\"\(plan.target)\"" + clause(for: interrupted) + Self.describe(plan)
+            "\"\(plan.target)\"" + clause(discarding: interrupted) + Self.describe(plan)
             + childRunClause(for: entries.filter { plan.recovery.deleted.contains($0.sequence) })
         if isPreview { return "the run would be rewound to \(outcome)" }
         let command = PendingCommand(.rewind(to: "\(plan.target)"), after: try rollbacks(of: interrupted))
@@ -188,7 +188,8 @@ struct RunCommands {
         )
         let interrupted = InterruptedSteps(in: hasEnded ? [] : entries)
         let outcome =
-            (input == nil ? "" : " with new input") + clause(for: interrupted) + childRunClause(for: entries)
+            (input == nil ? "" : " with new input") + clause(discarding: interrupted)
+            + childRunClause(for: entries)
         let command = PendingCommand(.restart(input: input), after: try rollbacks(of: interrupted))
         try request.claimActor(true)
         if let parent = request.parent { run.state.core.link(to: parent, isNew: false) }
@@ -211,16 +212,19 @@ struct RunCommands {
 
     /// The compensations that must run before a command discards these steps. A stalled run cannot run any.
     private func rollbacks(of interrupted: InterruptedSteps) throws(ActorError) -> Set<UInt64> {
-        guard !run.state.core.record.status.hasEnded, run.state.core.record.status != .stalled else {
-            return []
+        let rollbacks = run.state.core.record.status == .stalled ? [] : declaredRollbacks(of: interrupted)
+        guard rollbacks.isEmpty || run.host.formatVersion >= .v3 else {
+            throw .upgradePending("compensating an interrupted step before a rewind or a restart", needs: .v3)
         }
+        return rollbacks
+    }
+
+    private func declaredRollbacks(of interrupted: InterruptedSteps) -> Set<UInt64> {
+        guard !run.state.core.record.status.hasEnded else { return [] }
         let due = run.state.core.history.rollbacksOfOpenSteps(under: .root)
         let paths = Set(interrupted.entries.map(\.path.components))
         let rollbacks = run.state.core.history.entries.filter {
             due.contains($0.sequence) && paths.contains(Array($0.path.components.dropLast()))
-        }
-        guard rollbacks.isEmpty || run.host.formatVersion >= .v3 else {
-            throw .upgradePending("compensating an interrupted step before a rewind or a restart", needs: .v3)
         }
         return Set(rollbacks.map(\.sequence))
     }
@@ -229,6 +233,12 @@ struct RunCommands {
 
     private func clause(for steps: InterruptedSteps) -> String {
         steps.clause(run: run.host.runName(run.state.core.record.life), run.state.core.record.life)
+    }
+
+    /// The clause for steps that a rewind or a restart removes from the history.
+    private func clause(discarding steps: InterruptedSteps) -> String {
+        let skipsRollbacks = run.state.core.record.status == .stalled && !declaredRollbacks(of: steps).isEmpty
+        return clause(for: steps) + (skipsRollbacks ? "; a stalled run cannot compensate these steps" : "")
     }
 
     /// Tells the operator what happens to child runs if a `start` among these entries is executed again.

@@ -6,6 +6,8 @@ public struct SteeringRecord: Hashable, Sendable {
     public static let countMax = 16
     /// UTF-8 of each text, at the most; longer ones are cut.
     public static let textBytesMax = 500
+    /// The limit for the outcome, which can list the idempotency keys of interrupted steps.
+    public static let outcomeBytesMax = 32 << 10
 
     /// Microseconds since 1970.
     public var time: UInt64
@@ -20,15 +22,15 @@ public struct SteeringRecord: Hashable, Sendable {
         self.time = time
         self.by = Self.cut(by)
         self.command = Self.cut(command)
-        self.outcome = Self.cut(outcome)
+        self.outcome = Self.cut(outcome, to: Self.outcomeBytesMax)
     }
 
-    private static func cut(_ text: String) -> String {
-        guard text.utf8.count > textBytesMax else { return text }
+    private static func cut(_ text: String, to limit: Int = textBytesMax) -> String {
+        guard text.utf8.count > limit else { return text }
         var bytes = 0
         let kept = text.unicodeScalars.prefix { scalar in
             bytes += UTF8.width(scalar)
-            return bytes <= textBytesMax
+            return bytes <= limit
         }
         return String(String.UnicodeScalarView(kept))
     }
@@ -52,6 +54,10 @@ extension RunRecord {
         steering.append(record)
         if steering.count > SteeringRecord.countMax {
             steering.removeFirst(steering.count - SteeringRecord.countMax)
+        }
+        // The record is rewritten whenever the run's status changes, so it must stay small.
+        while steering.reduce(0, { $0 + $1.outcome.utf8.count }) > 2 * SteeringRecord.outcomeBytesMax {
+            steering.removeFirst()
         }
     }
 
