@@ -29,8 +29,7 @@ enum ActorDescription {
         var counts: [String: Int] = [:]
         for item in messages { counts[try QueuedMessage.decode(item.body).queue, default: 0] += 1 }
         let run = try stored.runRecord()
-        var lost = UndeliveredMessages()
-        for item in undelivered { try lost.restore(id: item.id, value: item.body) }
+        let lost = try UndeliveredMessages(undelivered)
         return describe(
             stored.address, createdAt: stored.createdAt, state: stored.state ?? [], input: stored.input,
             run: run, parking: run?.parking ?? parking,

@@ -72,7 +72,7 @@ extension ActorHost {
 
     func unlisted(_ error: any Error) -> ActorError {
         logger.error("cannot list actors: \(error)")
-        return .internalError
+        return .hostFailure(error)
     }
 
     /// The first actors after an address in some partitions, at least `count` of them if there are so many.

@@ -18,11 +18,14 @@ struct DeliveryTests {
         let host: ActorHost
         let clock = ManualClock()
 
-        init(holds: Bool, _ script: @escaping LabActor.Script = { _, _ in }) throws {
+        init(
+            holds: Bool, idle: Duration = .seconds(1_000_000_000),
+            _ script: @escaping LabActor.Script = { _, _ in }
+        ) throws {
             store = NodeStore(base, holds: holds)
             host = ActorHost(
                 kinds: try RegistryReader.kinds(of: Lab(EffectLog(), script)), store: store, clock: clock,
-                settings: HostSettings(shards: 2, idleOverride: .seconds(1_000_000_000)),
+                settings: HostSettings(shards: 2, idleOverride: idle),
                 logger: quietLogger()
             ) { _ in }
             clock.onAdvance { [host] in host.clockMoved() }
@@ -174,6 +177,64 @@ struct DeliveryTests {
         node.host.retryMessages(to: try node.partition("e"))
         try await node.until("all have come") { try await node.describe("e").contains(#""many":4098"#) }
         try await node.until("the run ends") { try await node.describe("a").contains(#""completed""#) }
+        node.host.abandon()
+    }
+
+    /// Starts the run of "a" after filling the outbox to the partition of "e", which is not served.
+    private func startWithFullOutbox(_ node: Node) async throws {
+        node.take(try node.partition("a"))
+        for _ in 0..<4 { _ = try await node.act("a", "spread", 1_024) }
+        _ = try await node.perform("a", .send(queue: "numbers", body: Payload("1")))
+    }
+
+    @Test("A full outbox does not delay a cancellation with a rollback")
+    func rollbackWithFullOutbox() async throws {
+        let node = try Node(holds: false) { workflow, _ in
+            _ = try await workflow.next("start", from: \.numbers)
+            try await workflow.turn("begin") { $0.state.count = 0 }
+            try await workflow.step("charge") {
+            } rollback: {
+            }
+            for name in ["first", "second"] {
+                try await workflow.turn(name) { $0.send(1, to: \.many, of: \Lab.lab, key: "e") }
+            }
+        }
+        try await startWithFullOutbox(node)
+        try await node.until("the run waits") { try await node.describe("a").contains("room for a message") }
+        _ = try await node.perform("a", .steer(Steering(.cancel(undoing: true))))
+        try await node.until("the rollback ends") {
+            try await node.describe("a").contains(#""status":"cancelled""#)
+        }
+        node.host.abandon()
+    }
+
+    @Test("I18: an actor exceeds a full outbox by one turn, even if it hibernates", arguments: [false, true])
+    func repeatedOverflow(bySchedule: Bool) async throws {
+        let node = try Node(holds: false, idle: .seconds(1)) { workflow, _ in
+            guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
+            _ = try await workflow.next("start", from: \.numbers)
+            for number in 1...3 {
+                try await workflow.turn("send \(number)") { turn in
+                    if bySchedule {
+                        turn.schedule(after: .seconds(10 * number)) { $0.spread(1) }
+                    } else {
+                        turn.state.count += 1
+                        turn.send(1, to: \.many, of: \Lab.lab, key: "e")
+                    }
+                }
+                if !bySchedule { try await workflow.sleep("pause \(number)", for: .seconds(10)) }
+            }
+        }
+        try await startWithFullOutbox(node)
+        try await node.until("the first message") { try await node.describe("a").contains(#""count":4097"#) }
+        for _ in 0..<30 {
+            node.clock.advance(by: .seconds(2))
+            await node.host.settle()
+        }
+        #expect(try await node.describe("a").contains(#""count":4097"#))
+        node.take(try node.partition("e"))
+        node.host.retryMessages(to: try node.partition("e"))
+        try await node.until("all have come") { try await node.describe("e").contains(#""many":4099"#) }
         node.host.abandon()
     }
 

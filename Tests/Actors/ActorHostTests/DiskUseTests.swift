@@ -68,8 +68,8 @@ struct DiskUseTests {
         let node = try HeldHost(idle: .seconds(1))
         let partition = node.store.identity.ring.partition(of: node.address)
         func storedKeys() throws -> [[UInt8]] {
-            let actor = try #require(node.store.actor(at: node.address, in: partition))
-            return node.store.items(of: actor.id, in: partition, space: .deduplication).map(\.id)
+            let actor = try #require(node.store.base.actor(at: node.address, in: partition))
+            return node.store.base.items(of: actor.id, in: partition, space: .deduplication).map(\.id)
         }
         // More than one page of the sweep.
         for number in 0..<600 { try node.submit("", Self.add, as: .key("old \(number)")) }

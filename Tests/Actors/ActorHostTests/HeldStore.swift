@@ -7,7 +7,14 @@ import WorkflowTrials
 
 /// A store that says of nothing that it is durable, or applied, until it is told to.
 final class HeldStore: HostStore {
+    enum Read: Equatable {
+        case actor(ActorAddress)
+        case items(ItemSpace)
+    }
+
     private struct Held {
+        var failing: Read?
+        var failedReadCount = 0
         var committed: [PartitionEvent] = []
         var holdsDurable = false
         var holdsApplied = false
@@ -25,6 +32,16 @@ final class HeldStore: HostStore {
     func setLowOnDisk(_ isLow: Bool) { held.withLock { $0.isLowOnDisk = isLow } }
     func holdDurable() { held.withLock { $0.holdsDurable = true } }
     func holdApplied() { held.withLock { $0.holdsApplied = true } }
+
+    /// Makes one kind of read fail with a temporary error; nil ends that.
+    func failReads(of read: Read?) { held.withLock { $0.failing = read } }
+    var failedReadCount: Int { held.withLock { $0.failedReadCount } }
+
+    private func attempt(_ read: Read) throws(StoreError) {
+        guard held.withLock({ $0.failing == read }) else { return }
+        held.withLock { $0.failedReadCount += 1 }
+        throw .locked(directory: "held")
+    }
 
     /// Marks that wait to be told.
     var waiting: Int { held.withLock { $0.committed.count } }
@@ -107,12 +124,16 @@ final class HeldStore: HostStore {
 
     func append(_ records: [SealedRecord]) { base.append(records) }
     func requestApply(_ partitions: [PartitionID]) { base.requestApply(partitions) }
-    func actor(at address: ActorAddress, in partition: PartitionID) -> StoredActor? {
-        base.actor(at: address, in: partition)
+    func actor(at address: ActorAddress, in partition: PartitionID) throws(StoreError) -> StoredActor? {
+        try attempt(.actor(address))
+        return base.actor(at: address, in: partition)
     }
     func actor(_ id: ActorID, in partition: PartitionID) -> StoredActor? { base.actor(id, in: partition) }
-    func items(of actor: ActorID, in partition: PartitionID, space: ItemSpace) -> [StoredItem] {
-        base.items(of: actor, in: partition, space: space)
+    func items(
+        of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> [StoredItem] {
+        try attempt(.items(space))
+        return base.items(of: actor, in: partition, space: space)
     }
     func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
         base.wakeTimes(in: partition)

@@ -310,6 +310,31 @@ struct MessageTests {
         }
     }
 
+    @Test("W60: messages that return together are all kept, even if the code cannot wake their sender")
+    func unreadableSender() async throws {
+        let script: LabActor.Script = { workflow, _ in
+            guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
+            try await workflow.turn("send") { turn in
+                for number in 0..<8 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, key: "e") }
+            }
+        }
+        try await live(script) { node in
+            try await node.create()
+            try await node.until("the queue is full") {
+                try await Self.description(node, "e").contains(#""jobs":5"#)
+            }
+            try node.deploy(BarrierOnly())
+            try await node.until("the batch has returned") {
+                node.clock.advance(by: .seconds(1))
+                return node.store.namedSpaces.contains(.undelivered)
+            }
+            await node.host.settle()
+            try node.deploy(Lab(node.effects, script))
+            #expect(try await Self.description(node, "a").contains(#""undelivered":{"count":3"#))
+            return 0
+        }
+    }
+
     /// Whether the history of "a" has the answer to a call.
     private static func hasAnswer(_ store: MemoryStore) throws -> Bool {
         let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))

@@ -211,7 +211,8 @@ final class StepClaims {
     private func giveUp(_ claim: StepClaim) {
         let stored: StoredActor?
         do { stored = try shard.store.actor(claim.record.actor, in: log.id) } catch {
-            if isExpired(claim) { remove(claim) }
+            // After a temporary error, only the claim would wake the run.
+            if isExpired(claim), !error.mayPass { remove(claim) }
             return
         }
         remove(claim)

@@ -41,15 +41,21 @@ extension LiveActor: TurnHost {
         try log.outbox.checkRoom(for: messages.map { ($0.target, $0.byteCount) })
     }
 
+    var overflowTarget: ActorAddress? { log.outbox.overflowTarget(of: id) }
+
     /// The run of a kind without a workflow completes at once with an empty history. Its queues stay open.
     var refusesMessages: Bool {
-        guard run.record.status == .completed else { return hasRunEnded }
-        do {
-            if hasWorked == nil {
+        get throws(ActorError) {
+            guard run.record.status == .completed else { return hasRunEnded }
+            if let hasWorked { return hasWorked }
+            do {
                 hasWorked = try run.history.entryCount > 0 || !storage.items(in: .history).isEmpty
+            } catch {
+                logger.error("cannot read the history of \(address): \(error)")
+                throw .hostFailure(error)
             }
-        } catch { logger.error("cannot read the history of \(address): \(error)") }
-        return hasWorked ?? true
+            return hasWorked == true
+        }
     }
 }
 
@@ -124,6 +130,7 @@ extension LiveActor: ScheduleHost {
     var mayFireSchedules: Bool {
         // A run that crashed the process stalls without a wake time, and its actor only serves requests.
         !isParked && !shard.isStopping && !shard.stop.holdsSteps && !log.holdsSteps
+            && overflowTarget == nil
             && !(run.record.status == .stalled && run.wakeTime(after: commit.wake) == .never)
     }
 

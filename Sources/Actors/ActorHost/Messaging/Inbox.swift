@@ -35,6 +35,8 @@ final class Inbox {
     private var core = InboxCore()
     /// The first message of a stream that is held, and since when; microseconds of the monotonic clock.
     private var held: [PartitionID: (number: UInt64, since: UInt64)] = [:]
+    /// The undelivered messages of actors that cannot be loaded, until the state store has applied them.
+    private var unapplied: [ActorID: (messages: UndeliveredMessages, position: LogPosition)] = [:]
 
     init(_ log: OwnedPartition) { (self.log, shard) = (log, log.shard) }
 
@@ -104,6 +106,7 @@ final class Inbox {
         do {
             return message.isAnswer ? try takeAnswer(message, place) : try request(message, place)
         } catch let error as ActorError {
+            if error == .storeUnavailable { return .failed }
             guard !message.isAnswer else { return keepAnswer(message, place) }
             if error.awaitedVersion != nil {
                 // A call is stored and repeated after the upgrade. A message stays in the sender's outbox.
@@ -218,8 +221,6 @@ final class Inbox {
             else {
                 return drop(message, place)
             }
-            var operations: [TurnOperation] = []
-            var answer: HistoryEntry?
             switch message.content {
             case .answer(let number, let reply):
                 let run = try stored.runRecord()
@@ -230,27 +231,33 @@ final class Inbox {
                 guard let call = core.waitingCall(partition: place.source.rawValue, number: number),
                     case .call(let sent, let deadline, _) = call.operation
                 else { return drop(message, place) }
-                answer = core.record(
+                let answer = core.record(
                     .call(sent, deadline: deadline, .answered(reply)), at: call.node,
                     time: log.now(shard.reading).rawValue)
+                _ = shard.append(ActorCommit.record(of: stored.id, answer, [note(place)]), to: log)
             case .returned(let queue, let body, let error):
-                var messages = UndeliveredMessages()
-                for item in try shard.store.items(of: stored.id, in: log.id, space: .undelivered) {
-                    try messages.restore(id: item.id, value: item.body)
-                }
-                operations = messages.add(
-                    UndeliveredMessage(
-                        time: log.now(shard.reading).rawValue, target: message.sender, queue: queue,
-                        body: body,
-                        error: error))
-            case .send, .call: break
+                let returned = UndeliveredMessage(
+                    time: log.now(shard.reading).rawValue, target: message.sender, queue: queue, body: body,
+                    error: error)
+                try keep(returned, with: stored.id, place)
+            case .send, .call: return drop(message, place)
             }
-            _ = shard.append(ActorCommit.record(of: stored.id, answer, operations + [note(place)]), to: log)
             return .performed
         } catch {
             shard.logger.error("delivery of a response to \(message.target) is delayed: \(error)")
             return .failed
         }
+    }
+
+    private func keep(_ message: UndeliveredMessage, with sender: ActorID, _ place: MessagePlace) throws {
+        let applied = shard.store.appliedPosition(of: log.id)
+        unapplied = unapplied.filter { $0.value.position > applied }
+        var messages =
+            try unapplied[sender]?.messages
+            ?? UndeliveredMessages(shard.store.items(of: sender, in: log.id, space: .undelivered))
+        let record = ActorCommit.record(of: sender, nil, messages.add(message) + [note(place)])
+        unapplied[sender] = (messages, shard.append(record, to: log))
+        shard.counters.messagesUndelivered += 1
     }
 
     private func takeAnswer(_ message: ActorMessage, _ place: MessagePlace) throws -> Reception {
@@ -262,6 +269,7 @@ final class Inbox {
                     return .performed
                 }
             case .returned(let queue, let body, let error):
+                try actor.parts.outbox.loadUndelivered(actor)
                 actor.parts.outbox.takeBack(
                     UndeliveredMessage(
                         time: actor.now.rawValue, target: message.sender, queue: queue, body: body,

@@ -18,6 +18,8 @@ final class Outbox {
     private var core = OutboxCore()
     /// Microseconds of the monotonic clock.
     private var trimAt: UInt64?
+    /// By destination, the actors whose messages have exceeded the limit, each with one of its targets.
+    private var overflows: [PartitionID: [ActorID: ActorAddress]] = [:]
 
     init(_ log: OwnedPartition) { (self.log, shard) = (log, log.shard) }
 
@@ -45,6 +47,14 @@ final class Outbox {
         }
     }
 
+    /// The target of a message with which the actor has exceeded the limit; nil once there is room again.
+    func overflowTarget(of actor: ActorID) -> ActorAddress? {
+        for (destination, senders) in overflows where !core.hasRoom(for: 1, 0, to: destination) {
+            if let target = senders[actor] { return target }
+        }
+        return nil
+    }
+
     func hasRoomForAnswer(to source: PartitionID) -> Bool {
         core.hasRoom(for: 1, 0, to: source, flow: .answer)
     }
@@ -55,6 +65,9 @@ final class Outbox {
     {
         let destination = shard.ring.partition(of: message.target)
         let (number, operation) = core.post(message, to: destination, at: log.position.next)
+        if case .send = message.content, !message.target.isLimit, !core.hasRoom(for: 0, 0, to: destination) {
+            overflows[destination, default: [:]][message.life] = message.target
+        }
         shard.courier.busy.insert(log.id)
         shard.counters.messagesSent += 1
         return (destination, number, operation)
@@ -121,12 +134,21 @@ final class Outbox {
                 \(log.id.rawValue) that are missing from this log; the log has lost records
                 """)
         }
+        resumeSenders(to: shipment.batch.destination)
         if core.untrimmed >= Self.trimCount {
             log.record([])
         } else if core.untrimmed > 0, trimAt == nil {
             trimAt = now + Self.trimMicros
         }
         shard.courier.due.insert(log.id)
+    }
+
+    /// Sets the timers of the actors whose schedules have waited for room.
+    private func resumeSenders(to destination: PartitionID) {
+        guard overflows[destination] != nil, core.hasRoom(for: 1, 0, to: destination) else { return }
+        for id in (overflows.removeValue(forKey: destination) ?? [:]).keys.sorted() {
+            if let actor = log.actors[id], actor.lifecycle.isActive { actor.arm() }
+        }
     }
 
     /// - Returns: false if the outbox is empty.

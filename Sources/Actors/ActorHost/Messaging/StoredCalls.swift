@@ -17,8 +17,11 @@ final class StoredCalls {
 
     private unowned let log: OwnedPartition
     private let shard: Shard
-    /// The number of calls that wait for the release of each parked actor.
-    private var suspended: [ActorAddress: Int] = [:]
+    /// For each parked actor, the number of calls that wait for its release, and a position by which all of
+    /// them are stored.
+    private var suspended: [ActorAddress: (count: Int, position: LogPosition)] = [:]
+    /// The targets whose calls could not be read, and wait for the timer; nil stands for all actors.
+    private var unread: Set<ActorAddress?> = []
     /// Calls that have met a temporary error, and wait for the timer.
     private var retries: [(message: ActorMessage, source: PartitionID, number: UInt64)] = []
 
@@ -33,10 +36,9 @@ final class StoredCalls {
     /// - Returns: false if the request is not a stored call, or if too many calls wait.
     func suspend(_ request: ShardRequest) -> Bool {
         let address = request.request.target
-        guard request.isKeptCall, suspended[address, default: 0] < shard.settings.waitersMax else {
-            return false
-        }
-        suspended[address, default: 0] += 1
+        let count = suspended[address]?.count ?? 0
+        guard request.isKeptCall, count < shard.settings.waitersMax else { return false }
+        suspended[address] = (count + 1, log.position)
         request.abandon()
         return true
     }
@@ -45,7 +47,12 @@ final class StoredCalls {
 
     /// Repeats the unfinished calls to one actor, or to all actors.
     func resume(to address: ActorAddress? = nil) {
-        if let address { suspended[address] = nil } else { suspended = [:] }
+        let resumed = address.map { suspended.removeValue(forKey: $0).map { [$0] } ?? [] }
+        let last = (resumed ?? Array(exchange(&suspended, with: [:]).values)).map(\.position).max()
+        log.whenApplied(last ?? .zero) { [unowned self] in repeatStoredCalls(to: address) }
+    }
+
+    private func repeatStoredCalls(to address: ActorAddress?) {
         retries.removeAll { address ?? $0.message.target == $0.message.target }
         do {
             for item in try shard.store.items(of: .partition, in: log.id, space: .call) {
@@ -55,6 +62,9 @@ final class StoredCalls {
                 // One job for each call, because the called code may trap.
                 shard.post { place.log.calls.perform(message, place) }
             }
+        } catch let error as StoreError where error.mayPass {
+            unread.insert(address)
+            log.retryRead(of: ComponentTimer.storedCalls.id, after: error)
         } catch {
             shard.logger.error(
                 "cannot read the pending action calls of partition \(log.id.rawValue): \(error)")
@@ -62,6 +72,7 @@ final class StoredCalls {
     }
 
     func timerFired() {
+        for address in exchange(&unread, with: []) { repeatStoredCalls(to: address) }
         for (message, source, number) in exchange(&retries, with: []) {
             let place = MessagePlace(log: log, source: source, flow: .request, number: number)
             shard.post { place.log.calls.perform(message, place) }
@@ -94,10 +105,15 @@ final class StoredCalls {
         let child = action == ChildCall.action ? try? ChildCall.decode(input) : nil
         var operation = ActorRequest.Operation(calling: action, input: Payload(input))
         if let child {
-            guard let chosen = self.operation(for: child, message) else {
-                return end(message, place, .success(Self.childStarted))
+            do {
+                guard let chosen = try self.operation(for: child, message) else {
+                    return end(message, place, .success(Self.childStarted))
+                }
+                operation = chosen
+            } catch {
+                shard.logger.error("cannot read \(message.target): \(error)")
+                return end(message, place, .failure(.hostFailure(error)))
             }
-            operation = chosen
         } else if let queue = OutgoingCall.queue(requestedBy: action) {
             operation = .request(
                 queue: queue, body: Payload(input), timeoutMillis: nil, options: MessageOptions())
@@ -128,16 +144,15 @@ final class StoredCalls {
     private static let childStarted = ActorReply.output(Payload("true"))
 
     /// The operation that a parent's call stands for; nil if this call has started the child already.
-    private func operation(for call: ChildCall, _ message: ActorMessage) -> ActorRequest.Operation? {
+    private func operation(for call: ChildCall, _ message: ActorMessage) throws -> ActorRequest.Operation? {
         let sender = message.sender.description
         guard case .start(let bytes) = call.request else {
             return .steer(Steering(.cancel(undoing: true), by: sender))
         }
         let input = Payload(bytes) == .null ? nil : Payload(bytes)
-        // If the actor cannot be read, `getOrCreate` reports that.
         let run =
-            log.actors[message.target]?.run.record
-            ?? (try? shard.store.actor(at: message.target, in: log.id)?.runRecord())
+            try log.actors[message.target]?.run.record
+            ?? shard.store.actor(at: message.target, in: log.id)?.runRecord()
         guard let parent = run?.parent else { return .getOrCreate(input: input) }
         if parent == call.parent { return nil }
         return call.parent.repeats(parent)
@@ -154,7 +169,7 @@ final class StoredCalls {
                 if place.log.isServing { place.log.calls.perform(message, place) }
             }
         }
-        if case .failure(let error) = result, error == .moved || error == .overloaded {
+        if case .failure(let error) = result, [.moved, .overloaded, .storeUnavailable].contains(error) {
             if retries.isEmpty {
                 log.timers.schedule(
                     ComponentTimer.storedCalls.id, at: shard.reading.wall.rawValue + Self.retryMicros)

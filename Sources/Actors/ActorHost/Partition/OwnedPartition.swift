@@ -160,6 +160,13 @@ final class OwnedPartition: @unchecked Sendable {
     /// Asks the state store to apply the partition's records without its usual delay.
     func requestApply() { shard.round.applyRequests.insert(id) }
 
+    /// Calls `then` when the state store has applied a position; never if the epoch ends first.
+    func whenApplied(_ position: LogPosition, _ then: @escaping () -> Void) {
+        guard shard.store.appliedPosition(of: id) < position else { return then() }
+        awaitingApply.append { [self] in whenApplied(position, then) }
+        requestApply()
+    }
+
     func didApply(through position: LogPosition) {
         for body in exchange(&awaitingApply, with: []) { body() }
         catchUp()

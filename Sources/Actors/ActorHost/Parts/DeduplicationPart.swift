@@ -109,7 +109,7 @@ final class DeduplicationPart: ActorPart {
             }
         } catch {
             host.logger.error("cannot read a deduplication entry of \(host.address): \(error)")
-            throw .internalError
+            throw .hostFailure(error)
         }
         return core.check(identity)
     }
@@ -202,10 +202,20 @@ final class DeduplicationPart: ActorPart {
 
     /// Binds the request's idempotency key without storing a response under it.
     func bindKey(of request: ActorRequest, _ host: any PartHost) -> [TurnOperation] {
-        guard let key = request.clientKey, let fingerprint = storableFingerprint(of: request, host),
-            core.entry(for: key)?.fingerprint != fingerprint
-        else { return [] }
+        guard let key = request.clientKey, let fingerprint = storableFingerprint(of: request, host) else {
+            return []
+        }
+        if let entry = core.entry(for: key), entry.fingerprint == fingerprint,
+            entry.outcome != nil || !entry.isExpired(at: host.now.rawValue)
+        {
+            return []
+        }
         return core.bind(key, to: fingerprint, at: host.now.rawValue).map(TurnOperation.init)
+    }
+
+    /// When the key of an unfinished request was bound; nil if it is not bound.
+    func bindingTime(of identity: RequestIdentityID) -> UInt64? {
+        core.entry(for: identity).flatMap { $0.outcome == nil ? $0.time : nil }
     }
 
     private func storableFingerprint(of request: ActorRequest, _ host: any PartHost) -> RequestFingerprint? {

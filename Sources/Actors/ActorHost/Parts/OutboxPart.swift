@@ -55,16 +55,20 @@ final class OutboxPart: ActorPart {
 
     // MARK: Undelivered messages
 
+    /// Call this before `keep` or `takeBack`, which would otherwise overwrite the stored messages.
+    func loadUndelivered(_ host: any PartHost) throws(ActorError) {
+        guard returned == nil else { return }
+        do { returned = try UndeliveredMessages(host.storage.items(in: .undelivered)) } catch {
+            host.logger.error("cannot read the undelivered messages of \(host.address): \(error)")
+            if ActorError.hostFailure(error) == .storeUnavailable { throw .storeUnavailable }
+            // Damaged items must not block the stream that returns messages.
+            returned = UndeliveredMessages()
+        }
+    }
+
     func undelivered(_ host: any PartHost) -> UndeliveredMessages {
-        if let returned { return returned }
-        var messages = UndeliveredMessages()
-        do {
-            for item in try host.storage.items(in: .undelivered) {
-                try messages.restore(id: item.id, value: item.body)
-            }
-        } catch { host.logger.error("cannot read the undelivered messages of \(host.address): \(error)") }
-        returned = messages
-        return messages
+        try? loadUndelivered(host)
+        return returned ?? UndeliveredMessages()
     }
 
     /// Returns the operations that store a message as undelivered.
@@ -106,6 +110,13 @@ extension TurnHost {
         var message = ActorMessage(sender: address, target: target, life: life, content: content)
         if let trace, admission.version >= .v3 { message.encodedTrace = trace.encodedItem() }
         return message
+    }
+}
+
+extension UndeliveredMessages {
+    init(_ items: [StoredItem]) throws {
+        self.init()
+        for item in items { try restore(id: item.id, value: item.body) }
     }
 }
 

@@ -75,7 +75,7 @@ protocol TurnHost: PartHost {
     /// The position of the partition's last record.
     var logPosition: LogPosition { get }
     /// Whether the run has ended, so that a queued message would never be taken.
-    var refusesMessages: Bool { get }
+    var refusesMessages: Bool { get throws(ActorError) }
 
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
     func enter<Value>(_ place: TurnPlace, _ body: () throws -> Value) rethrows -> Value

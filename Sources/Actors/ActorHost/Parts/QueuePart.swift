@@ -86,7 +86,10 @@ final class QueuePart: ActorPart {
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.messages.isEmpty else { return }
-        if effects.needsRun, host.refusesMessages { throw .runEnded }
+        if try host.refusesMessages {
+            if effects.needsRun { throw .runEnded }
+            try outbox.loadUndelivered(host)
+        }
         var arriving: [String: Int] = [:]
         let messages = effects.messages.filter(isNew)
         for message in messages {
@@ -111,7 +114,8 @@ final class QueuePart: ActorPart {
         // Of two messages with the same key in one turn, the second is no longer new.
         for message in effects.messages where isNew(message) {
             turn.hasMessages = true
-            if host.refusesMessages {
+            // `check` has read and cached the result.
+            if (try? host.refusesMessages) == true {
                 turn.operations += keepUndelivered(message, host)
             } else if let queued = enqueue(message, host) {
                 turn.operations +=
@@ -165,12 +169,13 @@ final class QueuePart: ActorPart {
         _ body: Payload, to queue: String, _ options: MessageOptions, waits: Bool, _ timeout: UInt64?,
         _ request: ShardRequest, _ host: any QueueHost
     ) {
-        let rules: QueueRules
+        let (rules, isRefused): (QueueRules, Bool)
         do throws(ActorError) {
             rules = try validate(body.bytes, for: queue, options, isAwaited: waits, host)
             if waits, host.waiterCount >= host.settings.waitersMax { throw .overloaded }
+            isRefused = waits ? host.hasRunEnded : try host.refusesMessages
         } catch { return request.reply(.failure(error)) }
-        if waits ? host.hasRunEnded : host.refusesMessages {
+        if isRefused {
             // The end of the run must be durable before a client learns of it (A12).
             return host.whenCommitted { request.reply(.failure(.runEnded)) }
         }
@@ -212,7 +217,7 @@ final class QueuePart: ActorPart {
             host.record([position()]) {}
             return true
         }
-        guard !host.refusesMessages else { throw ActorError.runEnded }
+        guard try !host.refusesMessages else { throw ActorError.runEnded }
         expire(in: [queue], host)
         if host.isParked { rules.capacity += Self.parkedMessagesMax }
         let outgoing = OutgoingMessage(

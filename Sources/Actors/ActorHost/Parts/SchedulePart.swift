@@ -12,7 +12,8 @@ import TimeZones
 import WorkflowCore
 
 protocol ScheduleHost: TurnHost {
-    /// False while the actor may only serve requests, for example during a handover.
+    /// False while the actor may only serve requests, for example during a handover, and while its
+    /// messages exceed the limit of the outbox.
     var mayFireSchedules: Bool { get }
     /// Identifies the actor even after it was destroyed and restored, which changes `id`.
     var origin: UInt64 { get }

@@ -151,6 +151,6 @@ struct TurnRunner {
         }
         let failure = failureRecord(of: error)
         host.logger.error("\(subject) of \(host.address) failed: \(failure.type): \(failure.message)")
-        return .internalError
+        return .hostFailure(error)
     }
 }

@@ -81,7 +81,8 @@ struct ManagementCommand {
         case .release: return try release()
         case .keep: return try setKept(true)
         case .unkeep: return try setKept(false)
-        case .readImage(let piece): return try ImageRestore(actor: actor).readImage(piece)
+        case .readImage(let piece):
+            if !waitsForStateStore() { return try ImageRestore(actor: actor).readImage(piece) }
         case .restore(let piece, let source):
             try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: confirm)
         case .unschedule(let name):
@@ -97,6 +98,14 @@ struct ManagementCommand {
     private func waitsForRelease() -> Bool {
         guard request.isKeptCall, let parking else { return false }
         actor.refuseParked(request, .parked(actor.address, parking))
+        return true
+    }
+
+    /// Repeats the command later if the state store lacks some of the actor's records.
+    private func waitsForStateStore() -> Bool {
+        let (log, request) = (actor.log, request)
+        guard log.shard.store.appliedPosition(of: log.id) < actor.lastPosition else { return false }
+        log.whenApplied(actor.lastPosition) { log.shard.post { log.dispatcher.retry(request) } }
         return true
     }
 

@@ -39,7 +39,7 @@ struct MessageCommands {
         guard !letters.isEmpty else {
             return number.map { Self.missing($0, queue) } ?? "queue \"\(queue)\" is empty"
         }
-        guard !actor.refusesMessages else {
+        guard try !actor.refusesMessages else {
             throw ActorError(
                 .runEnded, "the run is \(actor.run.status.name); recover or restart it before you redeliver")
         }

@@ -1,18 +1,14 @@
-import Apus
-import ApusIdentifiers
-import MailboxCore
 import Synchronization
 import WorkflowCore
 
-/// Makes a run wait before its next step or turn while it has filled the outbox (I18).
+/// Makes a run wait before it can send more messages, while its actor has exceeded the outbox's limit (I18).
 ///
-/// A run's turn may exceed the limit of the outbox, because failing it would fail the run.
+/// A run's turn may exceed that limit, because failing the turn would fail the run. Recorded operations and
+/// steps without a `commit:` send nothing, and never wait.
 struct OutboxGate {
     /// A class, so that reading `isClosed` does not overlap with an access to the run's state.
     final class State {
-        /// The target of a message for which the outbox had no room.
-        fileprivate var target: ActorAddress?
-        /// Whether there is a target. The run's code reads this on any thread.
+        /// The run's code reads this on any thread.
         fileprivate let isClosed = Atomic<Bool>(false)
     }
 
@@ -20,33 +16,24 @@ struct OutboxGate {
 
     var isClosed: Bool { run.state.outbox.isClosed.load(ordering: .relaxed) }
 
-    /// Call this after recording a turn.
-    func note(_ turn: RecordableTurn) {
-        if let post = turn.posts.first(where: { !hasRoom(for: $0.target) }) { set(post.target) }
-    }
+    /// Call this when the code starts, and after a turn has sent messages.
+    func refresh() { run.state.outbox.isClosed.store(run.host.overflowTarget != nil, ordering: .relaxed) }
 
-    @concurrent func pass(in scope: WorkflowCore.Node) async throws {
+    @concurrent func pass(_ name: String, in scope: WorkflowCore.Node) async throws {
         try await run.operation { call in
             try run.requireOpen(scope)
+            guard !run.state.core.history.isReplayOnly(scope),
+                run.state.core.history.node(named: name, in: scope) == nil
+            else { return call.succeed() }
             wait(in: scope, call)
         }
     }
 
     private func wait(in scope: WorkflowCore.Node, _ call: OpenOperation<Void>) {
-        if let target = run.state.outbox.target, !hasRoom(for: target) {
+        if let target = run.host.overflowTarget {
             return run.waits.beginForRoom(to: "\(target)", at: scope, call) { wait(in: scope, call) }
         }
-        set(nil)
+        refresh()
         call.succeed()
-    }
-
-    private func set(_ target: ActorAddress?) {
-        run.state.outbox.target = target
-        run.state.outbox.isClosed.store(target != nil, ordering: .relaxed)
-    }
-
-    private func hasRoom(for target: ActorAddress) -> Bool {
-        let probe = run.host.message(.call(action: "", input: []), to: target, in: nil)
-        return (try? run.host.checkRoom(for: [probe])) != nil
     }
 }

@@ -70,6 +70,7 @@ struct RunExecution {
         guard !isPausedByNode else { return pauseAtStart() }
         run.state.core.begin()
         run.state.traces = RunTraces.State()
+        run.outbox.refresh()
         if host.settings.rehearsal != nil { run.state.core.history.replayOnly() }
         run.state.execution.name = host.runName(run.state.core.record.life)
         run.publishPosition(at: .root)

@@ -42,7 +42,7 @@ struct RunTurns {
         let reply =
             try request.answering.map { try run.messages.completion(of: $0, value.bytes) } ?? RunChange()
         run.host.record(turn, also: [entry] + reply.operations, reply.committed)
-        run.outbox.note(turn)
+        if !turn.posts.isEmpty { run.outbox.refresh() }
         run.waits.afterRecord { call.resume(.success(.fresh(value.value))) }
     }
 

@@ -295,7 +295,7 @@ struct StepRunner {
             return step.resume(.success(result))
         }
         run.host.record(turn, also: operations) { step.resume(.success(result)) }
-        if !turn.posts.isEmpty { run.outbox.note(turn) }
+        if !turn.posts.isEmpty { run.outbox.refresh() }
     }
 
     /// The effect has happened, so it is never repeated: the step keeps its result and stalls or fails.

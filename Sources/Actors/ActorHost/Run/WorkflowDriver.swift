@@ -35,7 +35,9 @@ final class WorkflowDriver: RunDriver {
 
     /// Equivalent to `RunContext.operation`, with fewer closures, because steps are the hot path.
     @concurrent func step(_ request: StepRequest) async throws -> OperationResult {
-        if run.outbox.isClosed { try await run.outbox.pass(in: request.scope) }
+        if request.commit != nil, run.outbox.isClosed {
+            try await run.outbox.pass(request.name, in: request.scope)
+        }
         return try await withUnsafeThrowingContinuation { continuation in
             let executor = run.host.executor
             let entry = executor.enter()
@@ -57,7 +59,7 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
-        if run.outbox.isClosed { try await run.outbox.pass(in: request.scope) }
+        if run.outbox.isClosed { try await run.outbox.pass(request.name, in: request.scope) }
         return try await run.work(request.name, in: request.scope) {
             try RunTurns(run: self.run).perform(request, $0)
         }

@@ -55,11 +55,3 @@ enum PartitionVisit {
         }
     }
 }
-
-extension OwnedPartition {
-    fileprivate func whenApplied(_ position: LogPosition, _ then: @escaping () -> Void) {
-        guard shard.store.appliedPosition(of: id) < position else { return then() }
-        awaitingApply.append { [self] in whenApplied(position, then) }
-        requestApply()
-    }
-}

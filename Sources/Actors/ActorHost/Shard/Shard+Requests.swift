@@ -31,7 +31,7 @@ extension Shard {
             answerRead(request, with: .failure(error), at: .zero)
         } catch {
             logger.error("a request to \(address) failed: \(error)")
-            request.reply(.failure(.internalError))
+            request.reply(.failure(.hostFailure(error)))
         }
     }
 

@@ -152,8 +152,7 @@ final class StreamReaders {
     private func fail(_ reader: Reader, with error: any Error) {
         guard let error = error as? ActorError else {
             partition.shard.logger.error("cannot read a stream of \(reader.address): \(error)")
-            let mayPass = (error as? StoreError)?.mayPass == true
-            return reader.request.reply(.failure(mayPass ? .overloaded : .internalError))
+            return reader.request.reply(.failure(.hostFailure(error)))
         }
         // A node that has lost the partition without noticing must not reject an offset of its successor.
         partition.shard.answerRead(reader.request, with: .failure(error))
@@ -172,7 +171,8 @@ final class StreamReaders {
             let (part, fetch) = (actor.parts.streams, fetch(actor.id))
             return Source(
                 stream: { part.isInUse ? part.stream(named: $0) : try StreamLog.load(named: $0, fetch) },
-                fetch: fetch, runEnd: { actor.refusesMessages ? StreamEnd(actor.run.record.status) : nil })
+                fetch: fetch, runEnd: { try actor.refusesMessages ? StreamEnd(actor.run.record.status) : nil }
+            )
         }
         guard let stored = try store.actor(at: address, in: id), !stored.isTombstone else {
             throw ActorError.notFound(address)

@@ -175,6 +175,7 @@ extension FakeRunHost {
     var instance: any ActorInstance { base.instance }
     var turns: TurnRunner { base.turns }
     var logPosition: LogPosition { base.logPosition }
+    var overflowTarget: ActorAddress? { nil }
     var refusesMessages: Bool { hasRunEnded }
     var hasRunEnded: Bool { run.record.status.hasEnded }
     var isParked: Bool { false }
