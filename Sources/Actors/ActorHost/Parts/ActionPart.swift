@@ -196,7 +196,9 @@ final class ActionPart: ActorPart, ActionOwner {
             }
             var extra: [TurnOperation] = []
             if let key {
-                let result = ActionTurn(time: host.now.rawValue, value: value.bytes)
+                // The result expires with the request's idempotency key.
+                let time = action.identity.flatMap(deduplication.bindingTime) ?? host.now.rawValue
+                let result = ActionTurn(time: time, value: value.bytes)
                 turnResults?[key.request, default: [:]][key.id] = result
                 extra = [.put(.actionTurn, id: key.id, result.encoded())]
             }
@@ -236,14 +238,13 @@ final class ActionPart: ActorPart, ActionOwner {
         return [.deleteRange(.actionTurn, from: range.from, through: range.through)]
     }
 
-    /// Deletes the results that an earlier request has left under a key which is being bound again. They are
-    /// slightly younger than that request's expired key. Recent results belong to a retry from before format
-    /// version 3, and stay.
+    /// Deletes the results that an earlier request has left under a key which is being bound again. Results
+    /// that have not expired belong to a retry from before format version 3, and stay.
     private func deleteExpiredTurnResults(
         of identity: RequestIdentityID?, _ host: any PartHost
     ) -> [TurnOperation] {
         guard let identity, let oldest = turnResults?[identity.encoded]?.values.map(\.time).min(),
-            oldest &+ DeduplicationCore.retentionMicros / 2 < host.now.rawValue
+            oldest &+ DeduplicationCore.retentionMicros < host.now.rawValue
         else { return [] }
         return deleteTurnResults(of: identity)
     }

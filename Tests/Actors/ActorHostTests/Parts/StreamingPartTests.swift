@@ -1,4 +1,5 @@
 import Apus
+import ApusIdentifiers
 import ByteCoding
 import ClientProtocol
 import ReplyChannels
@@ -92,13 +93,30 @@ struct StreamingPartTests {
                 turns += 1
                 return (RecordedValue(bytes: [49], value: 1), TurnEffects())
             }
-            host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
-            // The request ends later than it began, so its results outlive its key.
+            // The turn is younger than the key.
             host.now = host.now + .hours(2)
+            host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
             host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
             host.now = host.now + .hours(23)
         }
         #expect(turns == 2)
+    }
+
+    @Test func aLateRetryAfterAnUpgradeRepeatsNoTurn() throws {
+        var turns = 0
+        for version in [FormatVersion.v2, .v3] {
+            host.admission = RecordAdmission(version: version)
+            _ = start(key: "k")
+            let action = try #require(host.tasks.last).action
+            let body = { (_: Timestamp) in
+                turns += 1
+                return (RecordedValue(bytes: [49], value: 1), TurnEffects())
+            }
+            host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
+            host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
+            host.now = host.now + .hours(23)
+        }
+        #expect(turns == 1)
     }
 
     @Test func theResultsOfTurnsExpireWithoutHibernation() throws {
