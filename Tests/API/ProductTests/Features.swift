@@ -3,7 +3,7 @@ enum Features {
     static let all: [any Feature.Type] = [
         Upgrades.self, StepLimits.self, Actions.self, StreamedReplies.self, Migrations.self, Databases.self,
         Schedules.self,
-        Queues.self, DeadLetters.self, Agents.self,
+        Queues.self, DeadLetters.self, Agents.self, Chats.self,
         IdempotencyKeys.self, Orders.self, Approvals.self,
         ChildRuns.self, Effects.self, Management.self, Backups.self, SecureClients.self, Tokens.self,
         Users.self, Time.self,

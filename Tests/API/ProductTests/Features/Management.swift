@@ -3,7 +3,7 @@ import OperatorCommands
 /// The management commands, in any state of the actor.
 struct Management: Feature {
     enum Operation: Codable {
-        case pause, resume, recover, restart, park, release, destroy
+        case pause, resume, recover, retry, restart, park, release, destroy
         case cancel(rollback: Bool)
         /// A command whose `ifStatus` does not match the run.
         case outdated(command: String)
@@ -23,7 +23,7 @@ struct Management: Feature {
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let rewind = Operation.rewind(entriesBack: dice.number(0...3))
         return dice.pick([
-            .pause, .resume, .resume, .recover, .restart, .park, .release, .release, .destroy,
+            .pause, .resume, .resume, .recover, .retry, .restart, .park, .release, .release, .destroy,
             .cancel(rollback: true), .cancel(rollback: false), rewind, rewind,
             .outdated(command: dice.pick(["cancel", "restart", "pause", "park"])),
         ])
@@ -36,6 +36,7 @@ struct Management: Feature {
         case .pause: try await change(actor, by: "pause", to: "paused")
         case .resume: try await actor.command("resume")
         case .recover: try await actor.command("recover")
+        case .retry: try await actor.command("retry")
         case .outdated(let name):
             let response = try await actor.command(name, #"{"ifStatus":["quarantined"]}"#)
             try verify(!response.changed, "a command for another status changes nothing", "\(response)")

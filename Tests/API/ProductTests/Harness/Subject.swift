@@ -5,6 +5,7 @@ import Foundation
 struct Program: Registry {
     let subject: Subject
     let ticket = Ticket()
+    let helpdesk = Helpdesk()
 
     init() { self.init(services: MockServices().connect(), release: 1, addedMigrations: 0) }
     init(services: ServiceClient, release: Int, addedMigrations: Int) {

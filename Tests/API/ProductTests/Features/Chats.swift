@@ -1,0 +1,159 @@
+import Apus
+import ApusAgents
+import Foundation
+import NIOHTTP1
+import OperatorCommands
+
+/// A chat that answers each prompt with one tool call. Odd numbers need approval.
+struct Helpdesk: ChatAgent {
+    struct State: DurableState {
+        /// The arguments of the tool calls that have run.
+        var notes: [Int] = []
+        /// The prompts whose answers began and have ended.
+        var answered: [Int] = []
+    }
+
+    private struct Note: Codable, Sendable { var value: Int }
+
+    private struct Model: ChatModel {
+        func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
+            guard let number = Int(request.messages.last?.text ?? "") else {
+                return ModelResponse(message: .assistant("done"), finishReason: .stop)
+            }
+            let call = ToolCall(id: "1", name: "note", arguments: #"{"value":\#(number)}"#)
+            return ModelResponse(
+                message: ChatMessage(role: .assistant, parts: [.toolCall(call)]), finishReason: .toolCalls)
+        }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let note = Tool<Self>.turn("note", "", needsApproval: .when { !$0.value.isMultiple(of: 2) }) {
+            (turn: inout Turn<Self>, note: Note) -> Void in turn.state.notes.append(note.value)
+        }
+        try await workflow.chat(
+            model: Model(), tools: [note],
+            onAnswer: { turn, answer in turn.state.answered.append(Int(answer.id) ?? -1) })
+    }
+}
+
+/// Prompts, approvals, stops and run management of a chat.
+struct Chats: Feature {
+    enum Operation: Codable {
+        case prompt(Int)
+        /// A prompt that stops the unfinished answers.
+        case interrupt(Int)
+        case repeatLastPrompt, approve, deny, stop, restart, destroy, readTranscript
+    }
+
+    private static let path = "/actors/helpdesk/h"
+
+    private var prompts: [(number: Int, status: AnswerStatus)] = []
+    private var expected = Helpdesk.State()
+
+    /// The index of the answer that waits for approval.
+    private var waiting: Int? { prompts.firstIndex { $0.status == .running } }
+
+    static var targets: [String] { [ActorKeys.deployment] }
+    static var closing: [Operation] { [.approve, .readTranscript] }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let id = dice.id()
+        if dice.oneIn(20) { return .destroy }
+        return dice.pick([
+            .prompt(2 * id), .prompt(2 * id + 1), .prompt(2 * id + 1), .interrupt(2 * id), .repeatLastPrompt,
+            .approve, .approve, .deny, .stop, .restart, .readTranscript,
+        ])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let world = actor.world
+        switch operation {
+        case .prompt(let number):
+            try await post("actions/prompt", #"{"content":"\#(number)","id":"\#(number)"}"#, world)
+            prompts.append((number, .queued))
+        case .interrupt(let number):
+            try await post(
+                "actions/prompt", #"{"content":"\#(number)","id":"\#(number)","whenBusy":"interrupt"}"#, world
+            )
+            stopAnswers()
+            prompts.append((number, .queued))
+        case _ where prompts.isEmpty: return
+        case .repeatLastPrompt:
+            let number = prompts[prompts.count - 1].number
+            try await post("actions/prompt", #"{"content":"\#(number)","id":"\#(number)"}"#, world)
+        case .approve: try await decide(isApproved: true, world)
+        case .deny: try await decide(isApproved: false, world)
+        case .stop:
+            try await post("actions/stop", "{}", world)
+            stopAnswers()
+        case .restart: try await post("restart", "{}", world)
+        case .destroy:
+            let response = try await world.send(.DELETE, Self.path)
+            try verify(response.isSuccess, "a chat can be destroyed", "\(response)")
+            self = Self()
+        case .readTranscript:
+            let found = try await transcript(world).map { "\($0.prompt) \($0.answer.status)" }
+            try verify(
+                found == prompts.map { "\($0.number) \($0.status)" },
+                "a transcript has each acknowledged prompt once", "\(found), expected \(prompts)")
+        }
+        answerQueuedPrompts()
+    }
+
+    func check(_ actor: TestActor) async throws {
+        guard !prompts.isEmpty else { return }
+        let state = try await actor.world.get(Self.path).body["state"]
+        let list = { (name: String) in state?[name]?.array?.compactMap(\.integer) }
+        try verify(
+            list("notes") == expected.notes, "a tool runs once, and only after its approval",
+            "\(state ?? .null), expected \(expected)")
+        try verify(
+            list("answered") == expected.answered, "each answer ends once, in the order of the prompts",
+            "\(state ?? .null), expected \(expected)")
+    }
+
+    // MARK: Model
+
+    private mutating func answerQueuedPrompts() {
+        while waiting == nil, let index = prompts.firstIndex(where: { $0.status == .queued }) {
+            prompts[index].status = .running
+            if prompts[index].number.isMultiple(of: 2) { finish(index, runsTool: true) }
+        }
+    }
+
+    private mutating func finish(_ index: Int, runsTool: Bool) {
+        prompts[index].status = .completed
+        if runsTool { expected.notes.append(prompts[index].number) }
+        expected.answered.append(prompts[index].number)
+    }
+
+    private mutating func stopAnswers() {
+        if let waiting { expected.answered.append(prompts[waiting].number) }
+        for index in prompts.indices where !prompts[index].status.isFinished {
+            prompts[index].status = .stopped
+        }
+    }
+
+    // MARK: Requests
+
+    private mutating func decide(isApproved: Bool, _ world: World) async throws {
+        guard let waiting else { return }
+        let uses = try await transcript(world).flatMap(\.toolUses).filter { $0.state == .awaitingApproval }
+        try verify(uses.count == 1, "the running answer has one call that awaits approval", "\(uses)")
+        try await post("actions/approve", try jsonText(Approval(id: uses[0].id, approved: isApproved)), world)
+        finish(waiting, runsTool: isApproved)
+    }
+
+    private func transcript(_ world: World) async throws -> [Exchange] {
+        let output = try await post("actions/transcript", #"{"limit":100}"#, world).body["output"] ?? .null
+        return try JSONDecoder().decode([Exchange].self, from: Data(output.description.utf8))
+    }
+
+    @discardableResult
+    private func post(_ route: String, _ body: String, _ world: World) async throws -> Response {
+        let response = try await world.send(.POST, "\(Self.path)/\(route)", body)
+        try verify(response.isSuccess, "a chat accepts a command", "\(route): \(response)")
+        return response
+    }
+}
