@@ -1,4 +1,5 @@
 import ClientProtocol
+import Foundation
 import OperatorCommands
 import Testing
 
@@ -34,6 +35,19 @@ import Testing
         let lines = ClusterText.show(document, .plain)
         #expect(lines.contains("partitions  256, all healthy") && lines.contains("this node   1"))
         #expect(lines.last == "a hint")
+    }
+
+    @Test func anUnfinishedUpgradeNamesTheNodesOfTheOldRelease() throws {
+        let json = #"""
+            {"member":true,"formatVersion":2,"releases":[
+            {"node":1,"release":"0.3.0","supportedFormatVersion":3},{"node":2}]}
+            """#
+        let document = try JSONDecoder().decode(ClusterDocument.self, from: Data(json.utf8))
+        #expect(
+            ClusterText.show(document, .plain).map { $0.split(separator: " ").joined(separator: " ") } == [
+                "format version 2", "releases node 1: 0.3.0, supports format version 3", "node 2: unknown",
+                "format version 3 requires the new release to run on node 2",
+            ])
     }
 
     @Test func nodesAreATable() {

@@ -68,6 +68,16 @@ struct RunTextTests {
             ])
     }
 
+    @Test func anInterruptedStepShowsItsIdempotencyKey() throws {
+        let look = try Self.look(
+            run: Self.waiting,
+            entries: """
+                {"sequence":1,"path":"charge","kind":"step","at":"2026-11-23T03:43:26.417Z",
+                "attempts":1,"status":"cancelled","outcome":"unknown","idempotencyKey":"k-7"}
+                """)
+        #expect(look.lines(now: Self.now, .plain).contains { $0.hasSuffix("unknown, idempotency key k-7") })
+    }
+
     @Test func joinsAndRacesSayHowTheirBranchesEnded() throws {
         let look = try Self.look(
             run: Self.waiting,
