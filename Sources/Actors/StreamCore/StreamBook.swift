@@ -107,7 +107,7 @@ package struct StreamBook: Sendable {
                 openForWrite(settings)
                 append(.value(value, attempt: nil), to: name)
             case .finish(let settings, let end):
-                if streams[name] == nil { open(settings) }
+                if [nil, .rewound].contains(streams[name]?.header.state) { openForWrite(settings) }
                 finish(name, end, as: .finished, at: now)
                 // An explicit end is final even if the stream has already ended with the run.
                 if streams[name]?.header.state == .endedWithRun { setState(.finished, of: name) }

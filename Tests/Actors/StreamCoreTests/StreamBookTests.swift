@@ -129,6 +129,16 @@ import TimeAndChance
         #expect(try streams.text() == "0")
     }
 
+    @Test mutating func aRewoundStreamCanBeFinishedBeforeItsNextWrite() throws {
+        try streams.book.emit(json(1), to: stream(), by: first)
+        streams.book.end(first, nil)
+        try streams.turn(.finish(stream(), .finished))
+        streams.store()
+        try streams.book.resume(streams.fetch, discarding: ["ask"])
+        try streams.turn(.finish(stream(), .cancelled))
+        #expect(errorCode { try streams.book.emit(json(2), to: stream(), by: second) } == "stream.ended")
+    }
+
     @Test mutating func aStreamThatEndedWithTheRunRejectsWrites() throws {
         try streams.turn(.append(stream(), json(1)))
         streams.book.endAll(.finished, at: 0)

@@ -51,11 +51,7 @@ extension LiveActor {
         // The action may have ended it.
         guard lifecycle.isActive else { return }
         let isIdle = shard.reading.wall.rawValue >= lastActivity &+ idleMicros
-        // A schedule that waits for room in the outbox would wake the actor again at once.
-        let hasWaitingSchedule = overflowTarget != nil && parts.schedules.book.timer ?? time < time
-        if isIdle, isQuiet, !hasWaitingSchedule,
-            run.isStopped || !shard.live.stubbornKinds.contains(address.kind.name)
-        {
+        if isIdle, isQuiet, run.isStopped || !shard.live.stubbornKinds.contains(address.kind.name) {
             deactivation.hibernate()
         } else {
             if isIdle { touch() }
