@@ -208,10 +208,10 @@ extension ActorError.Code {
     /// The webhook's signing secret is empty or malformed, so it rejects every request.
     public static let webhookUnconfigured = Self(
         "webhook.unconfigured", 503, "Restart the node with the provider's signing secret.")
-    /// The node has too many pending requests or too large a backlog.
+    /// The node has too many pending requests or too large a backlog, or cannot read its storage.
     public static let nodeOverloaded = Self(
         "node.overloaded", 429, retry: .after(seconds: 1),
-        "Retry with backoff. If the error persists, check the metrics and add capacity.")
+        "Retry with backoff. If the error persists, check the node's log and metrics, and add capacity.")
     /// The request would add data, and a node that stores the actor is low on disk space.
     public static let diskLow = Self(
         "disk.low", 507, retry: .later,

@@ -96,11 +96,11 @@ struct UnreadableStoreTests {
         await node.settle()
         node.store.failReads(of: .items(.undelivered))
         try node.submit("post", post)
-        #expect(await node.arrivals(4).last == "post: node.overloaded")
+        _ = await node.arrivals(4)
         node.store.failReads(of: nil)
         try node.submit("post", post)
         _ = await node.arrivals(5)
-        #expect(try storedItems(.undelivered, node) == 2)
+        #expect(try [storedItems(.undelivered, node), storedItems(.message, node)] == [2, 1])
     }
 
     @Test func anImageWaitsForTheLatestCommand() async throws {

@@ -130,7 +130,6 @@ extension LiveActor: ScheduleHost {
     var mayFireSchedules: Bool {
         // A run that crashed the process stalls without a wake time, and its actor only serves requests.
         !isParked && !shard.isStopping && !shard.stop.holdsSteps && !log.holdsSteps
-            && overflowTarget == nil
             && !(run.record.status == .stalled && run.wakeTime(after: commit.wake) == .never)
     }
 

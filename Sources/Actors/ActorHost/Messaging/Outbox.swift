@@ -134,21 +134,14 @@ final class Outbox {
                 \(log.id.rawValue) that are missing from this log; the log has lost records
                 """)
         }
-        resumeSenders(to: shipment.batch.destination)
+        let destination = shipment.batch.destination
+        if !overflows.isEmpty, core.hasRoom(for: 1, 0, to: destination) { overflows[destination] = nil }
         if core.untrimmed >= Self.trimCount {
             log.record([])
         } else if core.untrimmed > 0, trimAt == nil {
             trimAt = now + Self.trimMicros
         }
         shard.courier.due.insert(log.id)
-    }
-
-    /// Sets the timers of the actors whose schedules have waited for room.
-    private func resumeSenders(to destination: PartitionID) {
-        guard overflows[destination] != nil, core.hasRoom(for: 1, 0, to: destination) else { return }
-        for id in (overflows.removeValue(forKey: destination) ?? [:]).keys.sorted() {
-            if let actor = log.actors[id], actor.lifecycle.isActive { actor.arm() }
-        }
     }
 
     /// - Returns: false if the outbox is empty.

@@ -53,12 +53,15 @@ final class StoredCalls {
     }
 
     private func repeatStoredCalls(to address: ActorAddress?) {
-        retries.removeAll { address ?? $0.message.target == $0.message.target }
+        // The state store may lack a call that waits for a retry, and that retry must remain.
+        var repeated: Set<[UInt8]> = []
+        defer { retries.removeAll { repeated.contains(place(from: $0.source, $0.number).id) } }
         do {
             for item in try shard.store.items(of: .partition, in: log.id, space: .call) {
                 let message = try ActorMessage.decode(item.body)
                 guard address ?? message.target == message.target else { continue }
                 let place = try MessagePlace(id: item.id, in: log)
+                repeated.insert(item.id)
                 // One job for each call, because the called code may trap.
                 shard.post { place.log.calls.perform(message, place) }
             }
@@ -74,9 +77,13 @@ final class StoredCalls {
     func timerFired() {
         for address in exchange(&unread, with: []) { repeatStoredCalls(to: address) }
         for (message, source, number) in exchange(&retries, with: []) {
-            let place = MessagePlace(log: log, source: source, flow: .request, number: number)
+            let place = place(from: source, number)
             shard.post { place.log.calls.perform(message, place) }
         }
+    }
+
+    private func place(from source: PartitionID, _ number: UInt64) -> MessagePlace {
+        MessagePlace(log: log, source: source, flow: .request, number: number)
     }
 
     /// Executes a call, unless it must wait for room in the shard's backlog.

@@ -76,6 +76,8 @@ protocol TurnHost: PartHost {
     var logPosition: LogPosition { get }
     /// Whether the run has ended, so that a queued message would never be taken.
     var refusesMessages: Bool { get throws(ActorError) }
+    /// The target of a message with which the actor has exceeded the limit of the outbox, while it is full.
+    var overflowTarget: ActorAddress? { get }
 
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
     func enter<Value>(_ place: TurnPlace, _ body: () throws -> Value) rethrows -> Value

@@ -86,10 +86,7 @@ final class QueuePart: ActorPart {
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.messages.isEmpty else { return }
-        if try host.refusesMessages {
-            if effects.needsRun { throw .runEnded }
-            try outbox.loadUndelivered(host)
-        }
+        if effects.needsRun, try host.refusesMessages { throw .runEnded }
         var arriving: [String: Int] = [:]
         let messages = effects.messages.filter(isNew)
         for message in messages {
@@ -114,8 +111,8 @@ final class QueuePart: ActorPart {
         // Of two messages with the same key in one turn, the second is no longer new.
         for message in effects.messages where isNew(message) {
             turn.hasMessages = true
-            // `check` has read and cached the result.
-            if (try? host.refusesMessages) == true {
+            // After a failed read the message is queued, which neither loses it nor fails the turn.
+            if (try? host.refusesMessages) == true, (try? outbox.loadUndelivered(host)) != nil {
                 turn.operations += keepUndelivered(message, host)
             } else if let queued = enqueue(message, host) {
                 turn.operations +=

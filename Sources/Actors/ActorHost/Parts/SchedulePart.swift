@@ -12,8 +12,7 @@ import TimeZones
 import WorkflowCore
 
 protocol ScheduleHost: TurnHost {
-    /// False while the actor may only serve requests, for example during a handover, and while its
-    /// messages exceed the limit of the outbox.
+    /// False while the actor may only serve requests, for example during a handover.
     var mayFireSchedules: Bool { get }
     /// Identifies the actor even after it was destroyed and restored, which changes `id`.
     var origin: UInt64 { get }
@@ -34,6 +33,8 @@ final class SchedulePart: ActorPart {
     private static let hasWarnedOfBuiltInZone = Atomic<Bool>(false)
 
     private(set) var book = ScheduleBook()
+    /// When a due schedule is tried again, because the actor has exceeded the limit of the outbox.
+    private var postponedUntil: Timestamp?
 
     var wakeTime: Timestamp? { book.wake }
 
@@ -116,14 +117,20 @@ final class SchedulePart: ActorPart {
 
     /// When the next schedule fires while the actor is in memory.
     func timer(_ host: any ScheduleHost) -> Timestamp? {
-        book.isEmpty || !host.mayFireSchedules ? nil : book.timer
+        book.isEmpty || !host.mayFireSchedules ? nil : book.timer.map { max($0, postponedUntil ?? $0) }
     }
+
+    /// A postponed firing would wake a hibernated actor again at once.
+    func isBusy(at time: Timestamp) -> Bool { postponedUntil.map { $0 >= time } ?? false }
 
     /// Performs at most one due action, so that other work can run before the next one.
     func fireNext(at time: Timestamp, _ host: any ScheduleHost) {
-        guard !book.isEmpty, host.mayFireSchedules,
-            let due = book.next(at: time, namingWork: host.admission.version >= .v3)
-        else { return }
+        guard !book.isEmpty, host.mayFireSchedules else { return }
+        if host.overflowTarget != nil, let due = book.timer, due <= time {
+            postponedUntil = host.now + .seconds(1)
+            return
+        }
+        guard let due = book.next(at: time, namingWork: host.admission.version >= .v3) else { return }
         host.touch()
         switch due {
         case .pass(let changes): host.record(changes.operations) {}

@@ -27,8 +27,6 @@ protocol RunHost: QueueHost, Guest, OpenCallOwner {
     var pausedSince: Timestamp? { get }
     /// When the actor's next schedule is due.
     var scheduleTimer: Timestamp? { get }
-    /// The target of a message with which the actor has exceeded the limit of the outbox, while it is full.
-    var overflowTarget: ActorAddress? { get }
     /// The stored wake time, and whether all of the actor's records are committed.
     var durability: (wake: WakeTime, isCommitted: Bool) { get }
     var commit: ActorCommit { get set }

@@ -28,6 +28,7 @@ final class FakeHost: TurnHost {
     var hasRunEnded = false
     var isOutboxFull = false
     var mayFireSchedules = true
+    var overflowTarget: ActorAddress?
     var origin: UInt64 { id.rawValue }
 
     private(set) var stored: FakeStorage

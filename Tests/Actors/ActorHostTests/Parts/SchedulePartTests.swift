@@ -23,6 +23,18 @@ struct SchedulePartTests {
         schedules.fireNext(at: host.now, host)
     }
 
+    @Test func aFiringWaitsInMemoryWhileTheActorExceedsTheOutbox() throws {
+        host.result(of: "plan", "5")
+        host.overflowTarget = host.address
+        #expect(schedules.timer(host) == host.now + .seconds(60) && !schedules.isBusy(at: host.now))
+        fire(after: 60)
+        #expect(host.records.count == 1)
+        #expect(schedules.timer(host) == host.now + .seconds(1) && schedules.isBusy(at: host.now))
+        host.overflowTarget = nil
+        fire(after: 1)
+        #expect(host.records.count == 2)
+    }
+
     @Test func aFiringAndTheNextDueTimeShareOneRecord() throws {
         host.result(of: "plan", "5")
         fire(after: 59)
