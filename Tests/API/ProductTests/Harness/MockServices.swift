@@ -83,7 +83,11 @@ final class MockServices: Sendable {
             state.waiters[state.effects.count - 1] = waiter
             return state.effects.count - 1
         }
-        guard let index else { throw CancellationError() }
+        guard let index else {
+            // A crashing node can still write records, so an error here would count as a failed attempt.
+            try await Task.sleep(for: .seconds(3_600))
+            throw CancellationError()
+        }
         waiter.yield()
         var outcome = Effect.Outcome.cutOff
         for await _ in changes {
