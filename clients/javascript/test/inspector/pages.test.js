@@ -271,6 +271,10 @@ test("the home page groups retrying runs by step, and applies a command to the g
   await nodes.hinder({ path: "/v1/charges", status: 503 })
   for (const key of ["late-1", "late-2"]) await ask(actor(`orderProcessor/${key}`), "PUT")
   const page = await open("#/")
+  // A run is not listed as retrying during an attempt, so the next attempts must be some seconds away.
+  const isDelayed = async key => (await ask(`${actor(`orderProcessor/${key}`)}/history`)).entries
+    .some(entry => Date.parse(entry.retryAt) > Date.now() + 4_000)
+  await until("both retries are delayed", async () => await isDelayed("late-1") && await isDelayed("late-2"))
   await page.shows("2 runs retrying")
   await page.shows("orderProcessor at step charge-payment")
   await page.press("Pause (2)…")
