@@ -167,9 +167,7 @@ struct DeliveryTests {
                 }
             }
         }
-        node.take(try node.partition("a"))
-        for _ in 0..<4 { _ = try await node.act("a", "spread", 1_024) }
-        _ = try await node.perform("a", .send(queue: "numbers", body: Payload("1")))
+        try await startWithFullOutbox(node)
         try await node.until("the run waits") {
             try await node.describe("a").contains("room for a message to lab/e")
         }

@@ -47,8 +47,12 @@ final class StoredCalls {
 
     /// Repeats the unfinished calls to one actor, or to all actors.
     func resume(to address: ActorAddress? = nil) {
-        let resumed = address.map { suspended.removeValue(forKey: $0).map { [$0] } ?? [] }
-        let last = (resumed ?? Array(exchange(&suspended, with: [:]).values)).map(\.position).max()
+        let last =
+            if let address {
+                suspended.removeValue(forKey: address)?.position
+            } else {
+                exchange(&suspended, with: [:]).values.map(\.position).max()
+            }
         log.whenApplied(last ?? .zero) { [unowned self] in repeatStoredCalls(to: address) }
     }
 

@@ -104,7 +104,7 @@ struct ManagementCommand {
     /// Repeats the command later if the state store lacks some of the actor's records.
     private func waitsForStateStore() -> Bool {
         let (log, request) = (actor.log, request)
-        guard log.shard.store.appliedPosition(of: log.id) < actor.lastPosition else { return false }
+        guard actor.appliedPosition < actor.lastPosition else { return false }
         log.whenApplied(actor.lastPosition) { log.shard.post { log.dispatcher.retry(request) } }
         return true
     }
