@@ -71,9 +71,9 @@ struct UpgradeTests {
 
         await cluster.members[3]?.abandon()
         try await cluster.start(3)
-        try await cluster.map("version 3") { $0.formatVersion == .v3 }
-        #expect(cluster.marks == [.v3, .v3, .v3])
-        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v3 })
+        try await cluster.map("version 4") { $0.formatVersion == .v4 }
+        #expect(cluster.marks == [.v4, .v4, .v4])
+        #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v4 })
         await cluster.stop()
     }
 

@@ -53,14 +53,14 @@ struct FormatVersionTests {
         #expect(try tableVersion() == "1")
 
         let raised = try open()
-        #expect(try firstLine() == "apus-store 3", "marked before the store accepts a record")
+        #expect(try firstLine() == "apus-store 4", "marked before the store accepts a record")
         try raised.close()
         try append(keeping: .v2, creation("b"))
         let store = try open(keeping: .v2)
-        #expect(store.markedVersion == .v3, "a mark never decreases")
+        #expect(store.markedVersion == .v4, "a mark never decreases")
         #expect(try store.actors(in: partition, kind: nil, limit: 9, after: nil).count == 2)
         try store.close()
-        #expect(try tableVersion() == "3", "older releases must also refuse a backup of this file")
+        #expect(try tableVersion() == "4", "older releases must also refuse a backup of this file")
     }
 
     @Test(
@@ -140,12 +140,12 @@ struct FormatVersionTests {
     func tablesWithNewerSchemaAreReportedAsNewerFormat() throws {
         try append(creation("a"))
         try open().close()
-        try Connection(path: tables, create: false).execute("DROP TABLE meta; PRAGMA user_version=4")
+        try Connection(path: tables, create: false).execute("DROP TABLE meta; PRAGMA user_version=5")
         let what = "partition 0 (\(tables))"
-        let expected = StoreError.newerFormat(what: what, found: 4, newest: 3)
+        let expected = StoreError.newerFormat(what: what, found: 5, newest: 4)
         #expect(throws: expected) { try open() }
         #expect(try StoreExamination(of: scratch.sub("data")).faults == [expected.description])
-        #expect(throws: StoreError.newerFormat(what: tables, found: 4, newest: 3)) {
+        #expect(throws: StoreError.newerFormat(what: tables, found: 5, newest: 4)) {
             try StagedBackup.check(tables, position: LogPosition(rawValue: 1), hash: 0)
         }
     }
@@ -153,9 +153,9 @@ struct FormatVersionTests {
     @Test("An examination does not call a directory of a newer release damaged")
     func examinationDoesNotCallDirectoryOfNewerReleaseDamaged() throws {
         try append(creation("a"))
-        try "apus-store 4\n".write(toFile: scratch.sub("data/identity"), atomically: true, encoding: .utf8)
+        try "apus-store 5\n".write(toFile: scratch.sub("data/identity"), atomically: true, encoding: .utf8)
         let found = try StoreExamination(of: scratch.sub("data"))
-        let expected = StoreError.newerFormat(what: "the identity file", found: 4, newest: 3)
+        let expected = StoreError.newerFormat(what: "the identity file", found: 5, newest: 4)
         #expect(found.hasNewerFormat && found.faults == [expected.description])
     }
 

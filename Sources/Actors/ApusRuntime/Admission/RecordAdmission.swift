@@ -77,7 +77,8 @@ struct RecordAdmission {
     /// Whether the operation deletes from an item space that the actor cannot have used.
     private func isRedundant(_ operation: TurnOperation) -> Bool {
         switch operation {
-        case .deleteRange(let space, _, _) where space.rawValue > ItemSpace.schedule.rawValue: version < .v3
+        case .deleteRange(let space, _, _) where space.introduced >= .v3: version < space.introduced
+        case .delete(let space, _) where space.introduced >= .v4: version < space.introduced
         case .delete(let space, _), .deleteRange(let space, _, _):
             [.page, .stateEdit, .schedule].contains(space) && !allows(.storage)
         default: false
@@ -85,26 +86,43 @@ struct RecordAdmission {
     }
 
     /// The oldest format version that can hold the operation; nil for version 1. Every stored value begins
-    /// with the version of its encoding, so a new encoding counts as version 3 without a change here.
+    /// with the version of its encoding, so a new encoding counts as version 4 without a change here.
     static func format(of operation: TurnOperation) -> (version: FormatVersion, feature: Feature)? {
-        func format(_ value: [UInt8], v1: UInt8, v2: UInt8) -> (version: FormatVersion, feature: Feature)? {
+        func format(
+            _ value: [UInt8], v1: UInt8, v2: UInt8, v3: UInt8
+        ) -> (version: FormatVersion, feature: Feature)? {
             guard let encoding = value.first, encoding > v1 else { return nil }
-            return (encoding > v2 ? .v3 : .v2, .runs)
+            return (encoding > v3 ? .v4 : encoding > v2 ? .v3 : .v2, .runs)
         }
         switch operation {
-        case .set(.run, let value): return format(value, v1: 1, v2: 6)
-        case .put(.history, _, let value): return format(value, v1: 5, v2: 8)
-        case .put(.message, _, let value): return format(value, v1: 2, v2: 2)
-        case .put(.schedule, _, let value): return (value.first == 1 ? .v2 : .v3, .storage)
-        case .put(let space, _, _) where space.rawValue > ItemSpace.schedule.rawValue: return (.v3, .storage)
-        case .put(.claim, _, _), .put(.limit, _, _): return (.v3, .storage)
+        case .set(.run, let value): return format(value, v1: 1, v2: 6, v3: 11)
+        case .put(.history, _, let value): return format(value, v1: 5, v2: 8, v3: 11)
+        case .put(.message, _, let value): return format(value, v1: 2, v2: 2, v3: 5)
+        case .put(.schedule, _, let value):
+            return (value.first == 1 ? .v2 : value.first == 2 ? .v3 : .v4, .storage)
+        case .put(let space, _, let value) where space.introduced >= .v3:
+            return (value.first ?? 1 > 1 ? .v4 : space.introduced, .storage)
         case .changeDatabase, .put(.page, _, _), .put(.stateEdit, _, _): return (.v2, .storage)
         case .put(.outbox, _, let value) where value.first == 1:
             guard case .call(let action, _)? = try? ActorMessage.decode(value).content else { return nil }
             return ActorRequest.Operation.isForRuns(action) ? (.v2, .runs) : nil
-        case .put(_, _, let value): return format(value, v1: 1, v2: 1)
+        case .put(.outbox, _, let value), .put(.call, _, let value): return format(value, v1: 1, v2: 1, v3: 3)
+        case .put(.deduplication, _, let value): return format(value, v1: 1, v2: 1, v3: 2)
+        case .put(_, _, let value): return format(value, v1: 1, v2: 1, v3: 1)
         case .ofPartition(let inner): return Self.format(of: inner)
         case .create, .set, .wake, .delete, .deleteRange, .destroy: return nil
+        }
+    }
+}
+
+extension ItemSpace {
+    /// The format version that added the space.
+    fileprivate var introduced: FormatVersion {
+        switch rawValue {
+        case ...10: .v1
+        case ...13: .v2
+        case ...20, 23: .v3
+        default: .v4
         }
     }
 }

@@ -15,7 +15,7 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
     /// Adds the formats that follow release 0.3; see docs/internals/formats.md.
     package static let v4 = Self(rawValue: 4)
     /// The newest version that this program supports.
-    package static let current = v3
+    package static let current = v4
 
     package var description: String { String(rawValue) }
 
