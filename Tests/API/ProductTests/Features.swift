@@ -10,6 +10,7 @@ enum Features {
         Hibernation.self,
         Searches.self, Expiry.self, Crashes.self, Deployments.self, Streams.self, Connections.self,
         StreamedCalls.self,
+        CodeChanges.self,
         Traces.self,
         ActionLimits.self, RunLimits.self,
     ]

@@ -42,6 +42,8 @@ final class Deployment {
     let services = MockServices()
     /// The release of the program that nodes run from their next start.
     var release = 1
+    /// Whether nodes run `ChangedProgram` instead of `Program` from their next start.
+    var runsChangedCode = false
     /// The number of migrations that deploys have added to the program.
     var addedMigrations = 0
     /// A registry to run instead of the default `Program`.
@@ -151,8 +153,7 @@ final class Deployment {
         if registry == nil { configuration.mcpKinds = ["subject"] }
         configuration.formatVersion = formatVersion
         try configuration.gateway.access.require(operatorToken: Self.operatorToken)
-        let program: any Registry =
-            registry ?? Program(services: client, release: release, addedMigrations: addedMigrations)
+        let program: any Registry = registry ?? program(client, isChanged: runsChangedCode)
         let logger =
             ProcessInfo.processInfo.environment["APUS_PRODUCT_LOG"] == nil
             ? Logger(label: "node") { _ in SwiftLogNoOpLogHandler() } : Logger(label: "node \(slot.port)")

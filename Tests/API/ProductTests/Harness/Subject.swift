@@ -6,9 +6,11 @@ struct Program: Registry {
     let subject: Subject
     let ticket = Ticket()
     let helpdesk = Helpdesk()
+    let courier: Courier<NoDeclarations>
 
     init() { self.init(services: MockServices().connect(), release: 1, addedMigrations: 0) }
     init(services: ServiceClient, release: Int, addedMigrations: Int) {
+        courier = Courier(services: services)
         subject = Subject(services: services, release: release, addedMigrations: addedMigrations)
     }
 }

@@ -1,0 +1,52 @@
+import Apus
+
+/// The next release of `Program`. List a kind here with another type to change it in a deploy.
+struct ChangedProgram: Registry {
+    let subject: Subject
+    let ticket = Ticket()
+    let helpdesk = Helpdesk()
+    let courier: Courier<CourierAttributes>
+
+    init() { self.init(Program()) }
+    init(_ original: Program) {
+        subject = original.subject
+        courier = Courier(services: subject.services)
+    }
+}
+
+/// How a deploy replaces the nodes.
+enum DeployStyle: Codable, CaseIterable {
+    /// Restarts one node at a time, so that a cluster runs both releases for a while.
+    case rolling
+    /// Kills all nodes.
+    case abrupt
+}
+
+extension Deployment {
+    func program(_ client: ServiceClient, isChanged: Bool) -> any Registry {
+        let original = Program(services: client, release: release, addedMigrations: addedMigrations)
+        return isChanged ? ChangedProgram(original) : original
+    }
+
+    /// The program that `deploy` switches to, for a deploy check. Its steps reach no shared service.
+    var nextProgram: any Registry { program(MockServices().connect(), isChanged: !runsChangedCode) }
+
+    /// Switches from `Program` to `ChangedProgram`, or back.
+    func deploy(_ style: DeployStyle) async throws {
+        try await start(nodes)
+        // A node records the attempts that have run for this long.
+        try await settle()
+        try await advance(by: .milliseconds(100))
+        runsChangedCode.toggle()
+        switch style {
+        case .abrupt: try await crashAndRestart()
+        case .rolling:
+            for node in nodes {
+                try await awaitReplicas()
+                try await stop(node)
+                try await start([node])
+            }
+        }
+        try await settle()
+    }
+}
