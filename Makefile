@@ -111,7 +111,7 @@ clean: ## Remove all build output
 	rm -rf .build .build-test .build-dist .build-fuzz dist Benchmarks/.build* Benchmarks/bench-data
 
 ##@ Longer tests
-.PHONY: test-product test-upgrade test-inspector test-model soak fuzz chaos chaos-local check-apple
+.PHONY: test-product test-upgrade test-deploy test-inspector test-model soak fuzz chaos chaos-local check-apple
 
 test-product: build ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \
@@ -122,6 +122,10 @@ test-upgrade: deps ## Upgrade a cluster from each release under load (APUS_RELEA
 	@for product in announced outside-world apus ThirdReleasedProgram; do \
 		$(BUILD) --product $$product || exit 1; done
 	./Scripts/test-upgrade $(TEST_FOLDER)/debug
+
+test-deploy: deps ## Test the Helm chart on a Kubernetes API server, and the nginx configuration
+	@for product in announced apus; do $(BUILD) --product $$product || exit 1; done
+	./Scripts/test-deploy $(TEST_FOLDER)/debug
 
 test-inspector: deps ## Perform an operator's tasks in the inspector, in Chromium
 	@for product in announced chat-node outside-world steered-shop; do \
@@ -190,10 +194,10 @@ guide: deps ## Build, test and run a new project and the tutorial outside this r
 .PHONY: image image-chaos cluster-up cluster-backup cluster-down deploy-check
 
 image: ## Build the container image apus:local (without a registry, run deploy/base-images first)
-	docker build -f deploy/Dockerfile -t apus:local .
+	DOCKER_BUILDKIT=1 docker build -f deploy/Dockerfile -t apus:local .
 
 image-chaos: image
-	docker build -f deploy/Dockerfile --target chaos -t apus:chaos .
+	DOCKER_BUILDKIT=1 docker build -f deploy/Dockerfile --target chaos -t apus:chaos .
 
 cluster-up: image ## Start a cluster in containers: three nodes, or LAYOUT=zones with five in three zones
 	@deploy/operator-token .cluster

@@ -18,7 +18,9 @@ COPY inspector inspector
 COPY Examples Examples
 COPY Template Template
 COPY Benchmarks/Sources Benchmarks/Sources
-RUN for product in announced apus apus-load apus-probe outside-world; do \
+# The cache keeps the compiled dependencies, so a rebuild compiles only changed modules. It needs BuildKit.
+RUN --mount=type=cache,target=/apus/.build,sharing=locked \
+    for product in announced apus apus-load apus-probe outside-world; do \
         SWIFT_DETERMINISTIC_HASHING=1 swift build -c release --static-swift-stdlib --product "$product" || exit 1; \
         install -D ".build/release/$product" "/out/$product" || exit 1; \
     done

@@ -1,48 +1,4 @@
-# Three nodes of one cluster. Make the namespace and put your image in place of apus:local first:
-#
-#   kubectl create namespace apus
-#   kubectl -n apus create secret generic apus-operator --from-literal=token="$(openssl rand -hex 32)"
-#   kubectl -n apus apply -f deploy/kubernetes/apus.yaml
-#   kubectl -n apus wait --for=condition=complete job/apus-init --timeout=5m
-#
-# Every request needs a token; `kubectl -n apus exec apus-0 -- apus tokens create --may call` makes one for a
-# client. The network policy admits only pods that have the label apus.client=true, in any namespace, and
-# the pods of namespaces that have that label.
-
-apiVersion: v1
-kind: Service
-metadata:
-  name: apus-nodes
-  labels: {app: apus}
-spec:
-  # Names of single nodes, for the mesh. Also before they serve: they must find each other to begin.
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: {app: apus}
-  ports:
-    - {name: clients, port: 7420}
-    - {name: mesh, port: 7430}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: apus
-  labels: {app: apus}
-spec:
-  # Any node serves any client.
-  selector: {app: apus}
-  ports:
-    - {name: clients, port: 7420}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: apus
-spec:
-  # Two copies of a partition are on two nodes: one at a time may go.
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: apus}
+# Generated from the chart by deploy/kubernetes/generate. See docs/operating/kubernetes.md.
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -69,6 +25,174 @@ spec:
       ports:
         - {port: 7420}
 ---
+# Counts the nodes and the guard, so a pod can be evicted only while all of them are ready.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: apus
+spec:
+  minAvailable: 3
+  selector:
+    matchExpressions:
+      - {key: app, operator: In, values: [apus, apus-guard]}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: apus-guard
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: apus-guard
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [apus], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods], resourceNames: ["apus-0","apus-1","apus-2"], verbs: [delete]}
+  - {apiGroups: [""], resources: [pods/eviction], resourceNames: ["apus-0","apus-1","apus-2"], verbs: [create]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: apus-guard
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: apus-guard}
+subjects:
+  - {kind: ServiceAccount, name: apus-guard}
+---
+# Gives each node a name. Nodes must find each other before they can become ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: apus-nodes
+  labels: {app: apus}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: apus}
+  ports:
+    - {name: clients, port: 7420}
+    - {name: mesh, port: 7430}
+---
+# The address for clients. Any node serves any request.
+apiVersion: v1
+kind: Service
+metadata:
+  name: apus
+  labels: {app: apus}
+spec:
+  selector: {app: apus}
+  ports:
+    - {name: clients, port: 7420}
+---
+# The guard is ready only while every partition has its replicas in sync. The nodes' own readiness cannot
+# express this, because an unready node receives no requests.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: apus-guard
+  labels: {app: apus-guard}
+spec:
+  # A second guard would count as a spare node in the budget.
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {app: apus-guard}
+  template:
+    metadata:
+      labels: {app: apus-guard, apus.client: "true"}
+    spec:
+      serviceAccountName: apus-guard
+      terminationGracePeriodSeconds: 1
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 7420
+        runAsGroup: 7420
+        fsGroup: 7420
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      volumes:
+        - {name: temporary, emptyDir: {}}
+      containers:
+        - name: check
+          command: [sleep, infinity]
+          image: "apus:local"
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: temporary, mountPath: /tmp}
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - name: APUS_ACCESS_TOKEN
+              valueFrom:
+                secretKeyRef: {name: "apus-operator", key: token}
+            - {name: APUS_NODE, value: "http://apus.$(POD_NAMESPACE).svc:7420"}
+          readinessProbe:
+            exec:
+              command: [sh, -c, "apus cluster partitions --troubled | grep -x 'all [0-9]* partitions are ok'"]
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 1
+            successThreshold: 3
+        - name: rollout
+          image: "alpine/kubectl:1.34.1"
+          command:
+            - sh
+            - -c
+            - |
+              #!/bin/sh
+              # Replaces the outdated pods of the StatefulSet NAME, one at a time.
+              #
+              # usage: rollout NAME
+              set -u
+              name=$1
+              replace_one() {
+                  wanted=$(kubectl get statefulset "$name" -o jsonpath='{.spec.replicas} {.status.updateRevision}') || return
+                  replicas=${wanted% *} revision=${wanted#* }
+                  [ -n "$revision" ] || return
+                  columns='NAME:.metadata.name,UID:.metadata.uid,REVISION:.metadata.labels.controller-revision-hash'
+                  columns=$columns',STARTED:.status.containerStatuses[?(@.name=="node")].state.running.startedAt'
+                  columns=$columns',READY:.status.conditions[?(@.type=="Ready")].status,DELETED:.metadata.deletionTimestamp'
+                  pods=$(kubectl get pods -l "app=$name" --no-headers -o "custom-columns=$columns") || return
+                  missing=$((replicas - $(echo "$pods" | grep -c ' True  *<none>')))
+                  echo "$pods" | while read -r pod uid current started ready deleted; do
+                      if [ "$current" = "$revision" ] || [ "$deleted" != "<none>" ]; then continue; fi
+                      if [ "$started" = "<none>" ] || { [ "$ready" != True ] && [ "$missing" -le 1 ]; }; then
+                          # The budget forbids evicting a broken pod, but an undo must be able to replace it.
+                          kubectl delete pod "$pod" --wait=false
+                          break
+                      elif [ "$missing" -le 0 ]; then
+                          # The API server admits one eviction at a time, so a concurrent drain cannot stop a second node.
+                          printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s"},%s}' "$pod" \
+                              "\"deleteOptions\":{\"preconditions\":{\"uid\":\"$uid\"}}" |
+                              kubectl create --raw "/api/v1/namespaces/$POD_NAMESPACE/pods/$pod/eviction" -f - > /dev/null &&
+                              echo "evicted $pod"
+                          break
+                      fi
+                  done
+              }
+              while true; do
+                  replace_one
+                  sleep 5
+              done
+            - rollout
+            - apus
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: temporary, mountPath: /tmp}
+          env:
+            - {name: HOME, value: /tmp}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -77,17 +201,17 @@ metadata:
 spec:
   serviceName: apus-nodes
   replicas: 3
-  # All at once: after a power cut no node waits for one that needs it.
+  # No node becomes ready without a majority, so the pods must start together.
   podManagementPolicy: Parallel
-  # One pod at a time, each when the previous one is ready, and so has its replicas in sync.
-  updateStrategy: {type: RollingUpdate}
+  # The guard replaces outdated pods. A RollingUpdate would ignore the disruption budget.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: apus}
   template:
     metadata:
       labels: {app: apus}
     spec:
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 180
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -97,6 +221,8 @@ spec:
         fsGroup: 7420
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      volumes:
+        - {name: temporary, emptyDir: {}}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -105,78 +231,66 @@ spec:
                 matchLabels: {app: apus}
       containers:
         - name: node
-          image: apus:local
-          imagePullPolicy: IfNotPresent
-          args: [announced, serve]
-          env:
-            - name: POD_NAME
-              valueFrom:
-                fieldRef: {fieldPath: metadata.name}
-            - name: POD_NAMESPACE
-              valueFrom:
-                fieldRef: {fieldPath: metadata.namespace}
-            - name: APUS_OPERATOR_TOKEN
-              valueFrom:
-                secretKeyRef: {name: apus-operator, key: token}
-            # For `apus` in the pod.
-            - name: APUS_ACCESS_TOKEN
-              valueFrom:
-                secretKeyRef: {name: apus-operator, key: token}
-            - {name: APUS_DATA, value: /var/lib/apus/data}
-            - {name: APUS_LISTEN, value: "0.0.0.0:7420"}
-            - {name: APUS_MESH, value: "0.0.0.0:7430"}
-            - {name: APUS_ADVERTISE, value: "$(POD_NAME).apus-nodes:7430"}
-            # Clients connect to an actor's owner directly, also from other namespaces.
-            - {name: APUS_ADVERTISE_CLIENTS, value: "$(POD_NAME).apus-nodes.$(POD_NAMESPACE).svc:7420"}
-          ports:
-            - {name: clients, containerPort: 7420}
-            - {name: mesh, containerPort: 7430}
-          # A node that waits to be let in, or for others, is well: killing it would help nobody. It answers
-          # /cluster from its first moment.
-          startupProbe:
-            httpGet: {path: /cluster, port: clients}
-            periodSeconds: 2
-            failureThreshold: 150
-          livenessProbe:
-            httpGet: {path: /cluster, port: clients}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          # Updates and evictions wait until a restarted node has its replicas in sync.
-          readinessProbe:
-            httpGet: {path: /readyz, port: clients}
-            periodSeconds: 2
-            timeoutSeconds: 2
-          # Others hear of the pod's end at the same time as the pod: new connections come for some seconds.
-          lifecycle:
-            preStop:
-              exec: {command: [sleep, "5"]}
-          resources:
-            requests: {cpu: 500m, memory: 512Mi}
-            limits: {memory: 2Gi}
+          args: ["announced","serve"]
+          image: "apus:local"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            - {name: data, mountPath: /var/lib/apus}
             - {name: temporary, mountPath: /tmp}
-      volumes:
-        - name: temporary
-          emptyDir: {}
+            - {name: data, mountPath: /var/lib/apus}
+          resources: {"limits":{"memory":"2Gi"},"requests":{"cpu":"500m","memory":"512Mi"}}
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - name: APUS_ACCESS_TOKEN
+              valueFrom:
+                secretKeyRef: {name: "apus-operator", key: token}
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: APUS_OPERATOR_TOKEN
+              valueFrom:
+                secretKeyRef: {name: "apus-operator", key: token}
+            - {name: APUS_DATA, value: /var/lib/apus/data}
+            - {name: APUS_MESH, value: "0.0.0.0:7430"}
+            - {name: APUS_ADVERTISE, value: "$(POD_NAME).apus-nodes:7430"}
+            # Clients connect to an actor's owner directly, also from other namespaces.
+            - {name: APUS_ADVERTISE_CLIENTS, value: "$(POD_NAME).apus-nodes.$(POD_NAMESPACE).svc:7420"}
+            - {name: APUS_LISTEN, value: "0.0.0.0:7420"}
+          ports:
+            - {name: clients, containerPort: 7420}
+            - {name: mesh, containerPort: 7430}
+          # /cluster also responds while the node waits for other nodes, when a restart would not help.
+          startupProbe:
+            httpGet: {path: /cluster, port: clients, scheme: HTTP}
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet: {path: /cluster, port: clients, scheme: HTTP}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: clients, scheme: HTTP}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # The service sends new connections to a terminating pod for a few seconds.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "5"]}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
-        # ReadWriteOncePod needs Kubernetes 1.32 for fsGroup, and a driver that has it. Kubernetes does not let
-        # this line change: a set that was made with another one is made anew around its pods and volumes, by
-        # `kubectl -n apus delete statefulset apus --cascade=orphan` and another apply.
+        # ReadWriteOncePod would need Kubernetes 1.32 for fsGroup, and a driver that supports it.
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 20Gi}
 ---
-# Founds the cluster once. It may be applied again (delete the job first), does nothing then, and never founds a
-# second cluster; it also lets in a node that came back with an empty volume.
+# Bootstraps the cluster unless a node is already a member, and joins every node whose volume is empty.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -184,37 +298,42 @@ metadata:
   labels: {app: apus-init}
 spec:
   backoffLimit: 10
-  ttlSecondsAfterFinished: 86400
+  # A job is immutable, so it must be gone before the manifest is applied with another image.
+  ttlSecondsAfterFinished: 30
   template:
     metadata:
       labels: {app: apus-init, apus.client: "true"}
     spec:
       restartPolicy: OnFailure
       automountServiceAccountToken: false
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 7420
         runAsGroup: 7420
+        fsGroup: 7420
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      volumes:
+        - {name: temporary, emptyDir: {}}
       containers:
         - name: init
-          image: apus:local
-          imagePullPolicy: IfNotPresent
           args:
             - cluster-init
-            - http://apus-0.apus-nodes:7420
-            - http://apus-1.apus-nodes:7420
-            - http://apus-2.apus-nodes:7420
-          env:
-            - name: APUS_ACCESS_TOKEN
-              valueFrom:
-                secretKeyRef: {name: apus-operator, key: token}
+            - http://apus-0.apus-nodes.$(POD_NAMESPACE).svc:7420
+            - http://apus-1.apus-nodes.$(POD_NAMESPACE).svc:7420
+            - http://apus-2.apus-nodes.$(POD_NAMESPACE).svc:7420
+          image: "apus:local"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: temporary, mountPath: /tmp}
-      volumes:
-        - name: temporary
-          emptyDir: {}
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - name: APUS_ACCESS_TOKEN
+              valueFrom:
+                secretKeyRef: {name: "apus-operator", key: token}

@@ -1,0 +1,68 @@
+"""Processes, certificates and rendered charts for the deployment tests. Everything listens on loopback."""
+
+import os
+import socket
+import subprocess
+import tempfile
+import time
+import unittest
+from collections.abc import Callable
+from pathlib import Path
+
+DEPLOY: Path = Path(__file__).resolve().parents[2] / "deploy"
+CHART: Path = DEPLOY / "kubernetes/chart"
+
+
+def free_port() -> int:
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        return int(listener.getsockname()[1])
+
+
+class Sandbox(unittest.TestCase):
+    """A test with a scratch folder, a self-signed certificate, and processes that end with it."""
+
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder)}
+        names = [f"IP:127.0.0.{n}" for n in range(1, 5)] + [f"DNS:{n}.example" for n in "abc"]
+        self.shell(
+            "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -keyout tls.key -out tls.crt "
+            f"-addext subjectAltName={','.join(names)} && cp tls.crt ca.crt"
+        )
+
+    def attempt(self, command: str, text: str = "", **environment: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            ["sh", "-c", command],
+            input=text,
+            cwd=self.folder,
+            env=self.environment | environment,
+            capture_output=True,
+            text=True,
+            timeout=300,
+        )
+
+    def shell(self, command: str, text: str = "", **environment: str) -> str:
+        result = self.attempt(command, text, **environment)
+        self.assertEqual(result.returncode, 0, f"{command}\n{result.stdout}{result.stderr}")
+        return result.stdout
+
+    def start(self, name: str, command: str, **environment: str) -> subprocess.Popen[bytes]:
+        with (self.folder / f"{name}.log").open("ab") as log:
+            process = subprocess.Popen(
+                ["sh", "-c", f"exec {command}"],
+                cwd=self.folder,
+                env=self.environment | environment,
+                stdout=log,
+                stderr=log,
+            )
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        return process
+
+    def wait_for(self, what: str, condition: Callable[[], object]) -> None:
+        deadline = time.monotonic() + 120
+        while not condition():
+            if time.monotonic() > deadline:
+                self.fail(f"timed out waiting for {what}\n{self.shell('tail -n 8 *.log')}")
+            time.sleep(0.5)

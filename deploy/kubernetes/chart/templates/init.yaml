@@ -1,0 +1,31 @@
+{{- $app := .Release.Name -}}
+# Bootstraps the cluster unless a node is already a member, and joins every node whose volume is empty.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $app }}-init{{ if .Release.IsUpgrade }}-{{ .Release.Revision }}{{ end }}
+  labels: {app: {{ $app }}-init}
+spec:
+  backoffLimit: 10
+  # A job is immutable, so it must be gone before the manifest is applied with another image.
+  ttlSecondsAfterFinished: 30
+  template:
+    metadata:
+      labels: {app: {{ $app }}-init, apus.client: "true"}
+    spec:
+      restartPolicy: OnFailure
+      automountServiceAccountToken: false
+      {{- include "apus.pod" . | nindent 6 }}
+      containers:
+        - name: init
+          args:
+            - cluster-init
+            {{- range .Values.initOptions }}
+            - {{ quote . }}
+            {{- end }}
+            {{- range until (int .Values.replicas) }}
+            - {{ include "apus.scheme" $ }}://{{ $app }}-{{ . }}{{ include "apus.nodeSuffix" $ }}
+            {{- end }}
+          {{- include "apus.container" . | nindent 10 }}
+          env:
+            {{- include "apus.clientEnv" . | nindent 12 }}
