@@ -111,7 +111,11 @@ clean: ## Remove all build output
 	rm -rf .build .build-test .build-dist .build-fuzz dist Benchmarks/.build* Benchmarks/bench-data
 
 ##@ Longer tests
-.PHONY: test-product test-upgrade test-deploy test-inspector test-model soak fuzz chaos chaos-local check-apple
+.PHONY: test-seeds test-product test-upgrade test-deploy test-inspector test-model soak fuzz chaos chaos-local check-apple
+
+test-seeds: build ## Run many more simulated clusters and random workflows than `make test` does
+	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 \
+		./Scripts/run-tests $(TEST_FOLDER)/debug SimulationTests RandomWorkflowsTests
 
 test-product: build ## Test random combinations of all features for MINUTES=10, or one SEED (NODES, FEATURES)
 	$(if $(SEED),APUS_PRODUCT_SEED=$(SEED),APUS_PRODUCT_MINUTES=$(MINUTES)) APUS_PRODUCT_NODES=$(NODES) \

@@ -3,7 +3,7 @@ import Foundation
 import RandomWorkflows
 import Testing
 
-/// For a longer run, use `APUS_PROGRAMS=1000000 swift test --filter RandomWorkflowTests`.
+/// For a longer run, use `APUS_PROGRAMS=1000000 make test FILTER=RandomWorkflowTests`.
 /// `APUS_PROGRAMS_FROM` sets the first seed.
 @Suite("Random workflows behave as written despite node failures")
 struct RandomWorkflowTests {
@@ -15,7 +15,7 @@ struct RandomWorkflowTests {
     func programs() {
         let first = Self.number("APUS_PROGRAMS_FROM") ?? 0
         var failures = 0
-        for seed in first..<first + (Self.number("APUS_PROGRAMS") ?? 5_000) where failures < 3 {
+        for seed in first..<first + (Self.number("APUS_PROGRAMS") ?? 1_000) where failures < 3 {
             let run = ProgramRun(seed: seed)
             do { try run.check() } catch {
                 failures += 1

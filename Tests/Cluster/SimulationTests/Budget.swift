@@ -4,7 +4,7 @@ import Synchronization
 
 /// The range of seeds to simulate, which environment variables can override.
 enum Budget {
-    static let seeds = number("APUS_SIMULATION_SEEDS") ?? 400
+    static let seeds = number("APUS_SIMULATION_SEEDS") ?? 100
     static let from = number("APUS_SIMULATION_FROM") ?? 0
 
     static func number(_ name: String) -> UInt64? {

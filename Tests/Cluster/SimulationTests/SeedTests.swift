@@ -12,7 +12,7 @@ import Testing
         #expect(failures.isEmpty)
         print("\(totals.runs) seeds, \(Int(totals.virtualSeconds)) virtual s, \(totals.acknowledged) answers")
         print("faults: \(totals.faultsByKind)")
-        guard Budget.seeds >= 400 else { return }
+        guard Budget.seeds >= 100 else { return }
         // Check that the clusters did meaningful work.
         #expect(totals.acknowledged > totals.runs * 20)
         // The simulated counters do not use wall clocks, so no clock jumps are injected.
