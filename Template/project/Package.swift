@@ -9,7 +9,10 @@ let package = Package(
         .package(name: "apus", path: Context.environment["APUS_SOURCE"] ?? "../..", traits: [])
     ],
     targets: [
-        .target(name: "AppActors", dependencies: [.product(name: "Apus", package: "apus")]),
+        .target(
+            name: "AppActors", dependencies: [.product(name: "Apus", package: "apus")],
+            // Keeps unused members in release builds, so that Apus can report a hook with a wrong signature.
+            swiftSettings: [.unsafeFlags(["-enable-testing"], .when(configuration: .release))]),
         .executableTarget(
             name: "App", dependencies: ["AppActors", .product(name: "ApusNode", package: "apus")]),
         .testTarget(

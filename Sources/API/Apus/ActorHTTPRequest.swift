@@ -77,7 +77,9 @@ extension KindDefinition {
     /// A warning if the kind has an `onRequest` method with the wrong signature.
     var onRequestWarnings: [String] {
         let hasOtherResult = Definition.OnRequestOutput.self != NoRequestHandler.self
-        guard !handlesRequests, hasOtherResult || UncalledMethods.exists("onRequest", in: Definition.self)
+        guard !handlesRequests,
+            hasOtherResult
+                || TypeMember.all(of: definition).contains(where: { $0.name == "onRequest" && $0.isMethod })
         else { return [] }
         return [
             """

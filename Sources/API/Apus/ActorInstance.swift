@@ -251,22 +251,8 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     var handlesCancellation: Bool { Definition.CancelOutput.self != NoCancelHandler.self }
 
     var diagnostics: [String] {
-        func empty<Group: Declarations>(_ group: Group.Type, _ name: String) -> [String] {
-            guard Group.self != NoDeclarations.self, DeclarationTable<Group>.shared.members.isEmpty else {
-                return []
-            }
-            return [
-                """
-                \(self.name): \(name) has no declarations; declare each as a stored property: `let name = \
-                …`
-                """
-            ]
-        }
-        return MisnamedGroups.warnings(about: Definition.self, name)
-            + UncalledMethods.warnings(about: Definition.self, name) + onRequestWarnings + authorizeWarnings
-            + connectionWarnings + empty(Definition.Actions.self, "Actions")
-            + empty(Definition.Queues.self, "Queues") + empty(Definition.Events.self, "Events")
-            + empty(Definition.SearchAttributes.self, "SearchAttributes")
+        NearMisses.all(in: definition, named: name) + onRequestWarnings + authorizeWarnings
+            + connectionWarnings
     }
 
     func validate(input: [UInt8]) throws(ActorError) {

@@ -86,8 +86,10 @@ extension KindDefinition {
         let hasSignals = DeclarationTable<Definition.Events>.shared.members.contains {
             $0.declared is any SignalDeclaration
         }
-        guard hasSignals || UncalledMethods.exists("onConnect", in: Definition.self, mentioning: ["4TurnV"])
-        else { return [] }
+        let hasHook = TypeMember.all(of: definition).contains {
+            $0.name == "onConnect" && $0.mentions(["Turn"])
+        }
+        guard hasSignals || hasHook else { return [] }
         return [ActorError.connectionsUnsupported(kind: name).message]
     }
 }

@@ -26,8 +26,8 @@ extension KindDefinition {
     /// A warning about a method named `authorize` that mentions neither `Caller` nor `AccessRequest`, and so
     /// may have another purpose.
     var authorizeWarnings: [String] {
-        guard authorize == nil, UncalledMethods.exists("authorize", in: Definition.self) else { return [] }
-        return [InvalidAuthorize(kind: name).description]
+        let exists = TypeMember.all(of: definition).contains { $0.name == "authorize" && $0.isMethod }
+        return authorize == nil && exists ? [InvalidAuthorize(kind: name).description] : []
     }
 }
 
@@ -42,7 +42,7 @@ package struct InvalidAuthorize: Error, Hashable, CustomStringConvertible {
         """
     }
 
-    static func check<Definition: DurableActor>(_: Definition, kind: String) throws(Self) {
+    static func check<Definition: DurableActor>(_ definition: Definition, kind: String) throws(Self) {
         let output = Definition.AsyncAuthorizeOutput.self
         let isValidSignature =
             if output != NoAuthorization.self {
@@ -51,14 +51,14 @@ package struct InvalidAuthorize: Error, Hashable, CustomStringConvertible {
                 Definition._AuthorizeMiss.self == NoAuthorization.self
                     && Definition._TurnAuthorizeMiss.self == NoAuthorization.self
                     && Definition._MutatingAuthorizeOutput.self == NoAuthorization.self
-                    && !UncalledMethods.exists("authorize", in: Definition.self, mentioning: accessTypes)
+                    && !TypeMember.all(of: definition).contains(where: resemblesGuard)
             }
         guard isValidSignature else { throw Self(kind: kind) }
     }
 
-    /// Parts of the mangled names of the types that only an access check would take.
-    private static let accessTypes: [String] = [
-        "6CallerV", "Protocol13AccessRequestV", "Protocol06Access", "Protocol12AccessScopesV",
-        "Protocol6ClaimsV", "Protocol14RequestContextV",
-    ]
+    /// Whether a member is named like `authorize`, and takes a type that only an access check would take.
+    private static func resemblesGuard(_ member: TypeMember) -> Bool {
+        ["authorize", "authorise", "onauthorize"].contains(member.name.lowercased())
+            && member.mentions(["Caller", "AccessRequest", "AccessScopes", "Claims", "RequestContext"])
+    }
 }

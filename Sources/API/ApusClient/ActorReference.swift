@@ -13,6 +13,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     public let address: ActorAddress
     /// The connection, or the error that every request throws if the address is invalid.
     private let connectionResult: Result<ApusConnection, ClientError>
+    var prefersBuiltIns: Bool = false
 
     init(_ kind: Result<ActorKind, ActorError>, _ key: ActorKey, _ connection: ApusConnection) {
         let fault = key.fault.map { ActorError.badRequest("\($0)") }
@@ -81,6 +82,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     /// - Returns: Whether the actor was created. Otherwise the input is ignored.
     @discardableResult
     public func create(_ input: Definition.Input? = nil) async throws -> Bool {
+        try requireUnambiguous("create", input: input == nil ? NoInput.self : Definition.Input.self)
         let payload = try input.map { Payload(try PayloadCoding.encode($0)) }
         return try await unwrapped { () async throws(ClientError) in
             try await connection.create(address, input: payload, ifAbsent: true)
@@ -177,6 +179,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
 
     /// Destroys the actor and deletes its data.
     public func destroy() async throws {
+        try requireUnambiguous("destroy", input: NoInput.self)
         try await unwrapped { () async throws(ClientError) in try await connection.destroy(address) }
     }
 }

@@ -81,7 +81,7 @@ package final class MemberNode: Sendable {
         onFailure: @escaping @Sendable (NodeFailure) -> Void
     ) async throws -> MemberNode {
         let kinds = try RegistryReader.kinds(of: registry)
-        for diagnostic in kinds.flatMap(\.diagnostics) { logger.warning("\(diagnostic)") }
+        for diagnostic in NearMisses.all(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
         let configuration = try await configuration.servingTools(of: kinds, in: registry)
         let directory = try MemberDirectory.open(configuration.dataDirectory)
         let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)

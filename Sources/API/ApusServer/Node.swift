@@ -113,7 +113,7 @@ package final class Node: Sendable {
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) async throws -> Node {
         let kinds = try RegistryReader.kinds(of: registry)
-        for diagnostic in kinds.flatMap(\.diagnostics) { logger.warning("\(diagnostic)") }
+        for diagnostic in NearMisses.all(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
         let configuration = try await configuration.servingTools(of: kinds, in: registry)
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
         storage.polls = configuration.settings.polls

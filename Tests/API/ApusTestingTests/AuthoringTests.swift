@@ -163,7 +163,7 @@ struct AuthoringTests {
                     + "rename it to `struct Actions: Declarations`",
                 "misnamed: `onCreate` has the wrong signature and would never be called; write "
                     + "`func onCreate(_ turn: inout Turn<Self>, input: Input?) throws`",
-                "misnamed: `run` has a parameter label and would never be called; write "
+                "misnamed: `run` has the wrong signature and would never be called; write "
                     + "`func run(_ workflow: inout Workflow<Self>) async throws`",
                 "misnamed: Queues has no declarations; declare each as a stored property: `let name = …`",
             ])

@@ -83,6 +83,31 @@ struct ValueLayout: Sendable {
         return true
     }
 
+    /// Returns a class with a mutable property that is encoded as part of a type, if there is one.
+    static func mutableClass(in root: Any.Type) -> Any.Type? {
+        var (open, seen) = ([root], Set<ObjectIdentifier>())
+        while let type = open.popLast(), seen.count < 1_000 {
+            guard seen.insert(ObjectIdentifier(type)).inserted, type is any Encodable.Type,
+                !leaves.contains(where: { $0 == type })
+            else { continue }
+            if type is AnyClass, _openExistential(type, do: hasMutableProperty) { return type }
+            open += (type as? any ValueContainer.Type)?.contents ?? fields(of: type)?.map(\.type) ?? []
+        }
+        return nil
+    }
+
+    private static func hasMutableProperty<Object>(_: Object.Type) -> Bool {
+        var isMutable = false
+        #if os(Linux)
+        // `.classType` and `.ignoreUnknown`, which Swift 6 rejects because they are mutable globals.
+        _forEachFieldWithKeyPath(of: Object.self, options: _EachFieldOptions(rawValue: 0b11)) { _, path in
+            isMutable = "\(type(of: path))".hasPrefix("ReferenceWritable")
+            return !isMutable
+        }
+        #endif
+        return isMutable
+    }
+
     private struct Probe<Value> { var value: Value }
 
     /// Returns the fields of a struct or tuple, an empty array for an enum, and nil for other types.

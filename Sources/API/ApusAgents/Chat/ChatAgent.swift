@@ -18,18 +18,23 @@ import Apus
 ///
 /// To add your own actions, queues or events, declare a ``ChatActionGroup``, a ``ChatQueueGroup`` or a
 /// ``ChatEventGroup``.
-public protocol ChatAgent: DurableActor where OnRequestOutput == ActorHTTPResponse {
+public protocol ChatAgent: DurableActor, _MayDecideNearMisses where OnRequestOutput == ActorHTTPResponse {
     associatedtype Actions = ChatActions<Self>
     associatedtype Queues: ChatQueueGroup = ChatQueues
     associatedtype Events: ChatEventGroup = ChatEvents
 
     /// Decides whether a caller may approve or deny a tool call. The default allows every caller.
     func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool
+    /// The form of `mayDecide` that can throw an `ActorError` or consult another service.
+    ///
+    /// Implement only one form. It need not be `mutating`, and changes to `self` are discarded.
+    mutating func mayDecide(on use: ToolUse, caller: RequestContext?) async throws -> Bool
 }
 
 extension ChatAgent {
-    /// By default, every caller may approve or deny a tool call.
-    public func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool { true }
+    /// By default, every caller may approve or deny a tool call. If the kind has a `mayDecide` with a wrong
+    /// signature, no caller may.
+    public func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool { !attemptsMayDecide }
 
     /// Serves the chat routes, and responds with 404 to all other requests.
     public func onRequest(

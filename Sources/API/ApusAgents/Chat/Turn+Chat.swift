@@ -193,16 +193,17 @@ extension Turn where Definition: ChatAgent {
 extension ActionContext where Definition: ChatAgent {
     /// Applies a caller's decisions in one turn, if `mayDecide` allows all of them.
     func decide(_ approvals: [Approval]) async throws {
-        let (definition, caller) = (definition, caller)
-        try await turn { turn in
-            for approval in approvals {
-                let use = try turn.toolUse(approval.id).use
-                guard use.isApproved == approval.approved || definition.mayDecide(on: use, caller: caller)
-                else {
-                    throw ActorError(.forbidden, "you may not approve or deny \(use.name)")
-                }
-                try turn.decide(approval)
+        let uses: [ToolUse] = try await turn("tool-uses") { turn in
+            try approvals.map { try turn.toolUse($0.id).use }
+        }
+        var definition = definition
+        for (use, approval) in zip(uses, approvals) where use.isApproved != approval.approved {
+            try await definition.requireDecision(on: use, caller: caller)
+            guard try await definition.mayDecide(on: use, caller: caller) else {
+                let reasons = ["you may not approve or deny \(use.name)"] + definition._ignoredGuards
+                throw ActorError(.forbidden, reasons.joined(separator: ": "))
             }
         }
+        try await turn { turn in for approval in approvals { try turn.decide(approval) } }
     }
 }

@@ -10,6 +10,9 @@ public protocol _AuthorizeNearMisses {
     associatedtype _AuthorizeExtra = NoAuthorization
     associatedtype _MutatingAuthorizeOutput = NoAuthorization
 
+    /// Warnings about the guards of protocols that refine ``DurableActor``.
+    var _ignoredGuards: [String] { get }
+
     /// Detects a `mutating` variant. A correct `authorize` also satisfies this requirement.
     mutating func authorize(_: Caller, _: AccessRequest) async throws -> _MutatingAuthorizeOutput
 
@@ -36,6 +39,7 @@ public protocol _AuthorizeNearMisses {
 
 /// Default implementations. They are generic over `_AuthorizeMiss`, so they do not affect its inference.
 extension _AuthorizeNearMisses {
+    public var _ignoredGuards: [String] { [] }
     public func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
         throw Unused()
     }

@@ -1,0 +1,152 @@
+import ApusActorCore
+import ApusBase
+
+/// Finds declarations that compile but that Apus ignores. A node logs them, and the deploy checks fail.
+package enum NearMisses {
+    /// Returns one message, with its remedy, for each near miss in a registry and its kinds.
+    package static func all(in registry: some Registry, kinds: [any ActorKindDefinition]) -> [String] {
+        let served: [String] = Mirror(reflecting: registry).children.map {
+            String(reflecting: type(of: $0.value))
+        }
+        let missing = unstored(in: registry).filter {
+            !served.contains($0.type) && TypeMember.protocols(of: $0.type).contains("Apus.DurableActor")
+        }
+        return missing.map { "\(type(of: registry)): \(notStored($0))" } + kinds.flatMap(\.diagnostics)
+    }
+
+    /// Returns the near misses of one kind.
+    static func all<Definition: DurableActor>(in definition: Definition, named kind: String) -> [String] {
+        let members = TypeMember.all(of: definition)
+        var found: [String] = hooks.filter { $0.isMissed(by: members) }.map(\.warning)
+        found += definition._ignoredGuards + settings(of: definition, members)
+        found += group(Definition.Actions.self, "Actions") + group(Definition.Queues.self, "Queues")
+        found += group(Definition.Events.self, "Events")
+        found += group(Definition.SearchAttributes.self, "SearchAttributes")
+        if let shared = ValueLayout.mutableClass(in: Definition.State.self) {
+            found.append(
+                "State contains the class `\(shared)`, whose changes survive a failed turn; use a struct")
+        }
+        return MisnamedGroups.warnings(about: Definition.self, kind) + found.map { "\(kind): \($0)" }
+    }
+
+    // MARK: Hooks
+
+    /// A requirement whose default implementation hides a wrong signature.
+    private struct Hook {
+        var name: String
+        /// The beginning of the `TypeMember.shape` of a correct implementation.
+        var shape: String = "(inout Turn) -> ()"
+        var signature: String = "(_ turn: inout Turn<Self>) throws"
+
+        var warning: String {
+            "`\(name)` has the wrong signature and would never be called; write `func \(name)\(signature)`"
+        }
+
+        func isMissed(by members: [TypeMember]) -> Bool {
+            let similar = members.filter { $0.name.lowercased() == name.lowercased() }
+            return similar.contains {
+                $0.mentions(["Turn", "Workflow"]) || $0.isMethod && $0.shape.hasPrefix("()")
+            }
+                && !similar.contains {
+                    $0.name == name && $0.isMethod && !$0.isStatic && $0.shape.hasPrefix(shape)
+                }
+        }
+    }
+
+    private static let hooks: [Hook] = [
+        Hook(
+            name: "onCreate", shape: "(_: inout Turn, input: Optional) -> ()",
+            signature: "(_ turn: inout Turn<Self>, input: Input?) throws"),
+        Hook(name: "onWake"), Hook(name: "onSleep"), Hook(name: "onDestroy"),
+        Hook(
+            name: "onFailure", shape: "(inout Turn, RunFailure) -> ()",
+            signature: "(_ turn: inout Turn<Self>, _ failure: RunFailure) throws"),
+        Hook(
+            name: "onCancel", shape: "(inout Turn, RunCancellation) ->",
+            signature: "(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws"),
+        Hook(
+            name: "onUnreadMessages", shape: "(inout Turn, inout UnreadMessages) -> ()",
+            signature: "(_ turn: inout Turn<Self>, _ messages: inout UnreadMessages<Self>) throws"),
+        Hook(
+            name: "onDisconnect",
+            shape: "(_: inout Turn, _: ActorConnection, reason: DisconnectReason) -> ()",
+            signature:
+                "(_ turn: inout Turn<Self>, _ connection: ActorConnection<Self>, reason: DisconnectReason)"),
+        Hook(name: "makeMemory", shape: "() ->", signature: "() -> Memory"),
+        Hook(
+            name: "run", shape: "(inout Workflow)",
+            signature: "(_ workflow: inout Workflow<Self>) async throws"),
+    ]
+
+    // MARK: Settings
+
+    /// Reports each setting that has its default value although the kind has a member that resembles it.
+    private static func settings(of definition: some DurableActor, _ members: [TypeMember]) -> [String] {
+        func check(
+            _ name: String, _ type: String, isDefault: @autoclosure () -> Bool,
+            resembles: (TypeMember) -> Bool
+        ) -> [String] {
+            let similar = members.filter { !$0.isMethod && resembles($0) }
+            let isDeclared = similar.contains {
+                $0.name == name && !$0.isStatic && $0.shape == (type.hasPrefix("[") ? "Array" : type)
+                    && $0.mentions([type, "SQL", "Webhook"])
+            }
+            guard !isDeclared, let miss = similar.first, isDefault() else { return [] }
+            return [
+                "`\(miss.isStatic ? "static " : "")\(miss.name)` would be ignored; write `let \(name): \(type) = …`"
+            ]
+        }
+        var found = check(
+            "retention", "RetentionPolicy", isDefault: definition.retention.shortestPeriod == nil
+        ) {
+            $0.mentions(["RetentionPolicy"]) || $0.name == "retention" && $0.shape == "Duration"
+        }
+        found += check("migrations", "[SQL]", isDefault: definition.migrations.isEmpty) {
+            ["migration", "migrations"].contains($0.name.lowercased())
+        }
+        found += check("webhooks", "[Webhook<Self>]", isDefault: definition.webhooks.isEmpty) {
+            $0.mentions(["Webhook"])
+        }
+        found += check("options", "ActorOptions", isDefault: "\(definition.options)" == "\(ActorOptions())") {
+            $0.mentions(["ActorOptions"])
+        }
+        found += check(
+            "connectionOptions", "ConnectionOptions",
+            isDefault: "\(definition.connectionOptions)" == "\(ConnectionOptions())"
+        ) { $0.mentions(["ConnectionOptions"]) }
+        return found
+    }
+
+    // MARK: Groups
+
+    private static let declarationTypes: Set<String> = [
+        "ActorAction", "ActorAsyncAction", "ActorQuery", "ActorQueryWithInput", "ActorStreamAction",
+        "QueueOf",
+        "Event", "Signal", "ActorSearchAttribute",
+    ]
+
+    private static func group<Group: Declarations>(_: Group.Type, _ name: String) -> [String] {
+        guard Group.self != NoDeclarations.self else { return [] }
+        let table = DeclarationTable<Group>.shared
+        guard !table.members.isEmpty else {
+            return ["\(name) has no declarations; declare each as a stored property: `let name = …`"]
+        }
+        return unstored(in: table.group).filter { member in
+            declarationTypes.contains(member.shape) && !table.members.contains { $0.name == member.name }
+        }.map { "in \(name), \(notStored($0))" }
+    }
+
+    /// Returns the computed and static properties of a value's type.
+    private static func unstored(in value: Any) -> [TypeMember] {
+        let stored = Mirror(reflecting: value).children.map(\.label)
+        return TypeMember.declared(in: String(reflecting: type(of: value)))
+            .filter { !$0.isMethod && !stored.contains($0.name) }.sorted { $0.name < $1.name }
+    }
+
+    private static func notStored(_ member: TypeMember) -> String {
+        """
+        the \(member.isStatic ? "static" : "computed") property `\(member.name)` would be ignored; write \
+        `let \(member.name) = …`
+        """
+    }
+}

@@ -1,0 +1,82 @@
+import Synchronization
+
+/// A method or a property that a user's type declares, whether or not it satisfies a requirement.
+package struct TypeMember: Sendable {
+    private static let cache: Mutex<[String: [TypeMember]]> = Mutex([:])
+
+    package var name: String
+    package var isStatic: Bool = false
+    package var isMethod: Bool = false
+    /// The fully qualified type, such as `(turn: inout Apus.Turn<Shop.Cart>) async -> ()`.
+    package var type: String
+
+    /// The type without modules, generic arguments and `throws`, such as `(turn: inout Turn) async -> ()`.
+    package var shape: String {
+        Self.withoutGenericArguments(type).replacing(#/(?:\w+\.)+| throws(?:\([^)]*\))?/#, with: "")
+    }
+
+    /// Whether the member's type uses one of these Apus types.
+    package func mentions(_ names: [String]) -> Bool {
+        type.split { !$0.isLetter && !$0.isNumber && $0 != "." }.contains { word in
+            let parts = word.split(separator: ".")
+            return parts.count == 2 && parts[0].hasPrefix("Apus") && names.contains(String(parts[1]))
+        }
+    }
+
+    /// Returns the stored properties of a value, and the members in the program's symbols, including those
+    /// from extensions of the user's protocols.
+    package static func all(of value: Any) -> [TypeMember] {
+        let stored: [TypeMember] = Mirror(reflecting: value).children.map {
+            TypeMember(name: $0.label ?? "", type: String(reflecting: Swift.type(of: $0.value)))
+        }
+        let name = String(reflecting: Swift.type(of: value))
+        if let members = cache.withLock({ $0[name] }) { return stored + members }
+        let members = ([name] + protocols(of: name)).flatMap(declared(in:))
+        cache.withLock { $0[name] = members }
+        return stored + members
+    }
+
+    /// Returns the names of the protocols that a type conforms to.
+    static func protocols(of type: String) -> [String] {
+        let prefix = "protocol conformance descriptor for "
+        let name = withoutGenericArguments(type)
+        let start = prefix + name
+        return symbols(near: name).filter { $0.hasPrefix(start) }.compactMap { symbol in
+            let words = withoutGenericArguments(String(symbol.dropFirst(prefix.count))).split(separator: " ")
+            return words.count > 2 && words[0] == name ? String(words[2]) : nil
+        }
+    }
+
+    /// Returns the members of a type that have symbols. Private types have no name to look for.
+    static func declared(in type: String) -> [TypeMember] {
+        let owner = withoutGenericArguments(type) + "."
+        let extended = "(extension in \(owner.prefix { $0 != "." })):" + owner
+        let prefixes: [String] = [owner, extended, "static " + owner, "static " + extended]
+        let pattern = #/\(?(\w+)(?: in _\w+\))?(?:\.getter : (.*)|([<(].*))/#
+        return symbols(near: owner).compactMap { symbol in
+            guard let prefix = prefixes.first(where: { symbol.hasPrefix($0) }),
+                let (_, name, property, method) = symbol.dropFirst(prefix.count).wholeMatch(of: pattern)?
+                    .output
+            else { return nil }
+            return TypeMember(
+                name: String(name), isStatic: prefix.hasPrefix("static "), isMethod: method != nil,
+                type: String(property ?? method ?? ""))
+        }
+    }
+
+    private static func symbols(near type: String) -> [String] {
+        let module = String(type.prefix { $0 != "." })
+        return ["Swift", "Apus", "ApusAgents"].contains(module) ? [] : ProgramSymbols.all(in: module)
+    }
+
+    private static func withoutGenericArguments(_ text: String) -> String {
+        var (result, depth, previous) = ("", 0, Character(" "))
+        for character in text {
+            if character == "<" { depth += 1 }
+            if depth == 0 { result.append(character) }
+            if character == ">", previous != "-" { depth -= 1 }
+            previous = character
+        }
+        return result
+    }
+}

@@ -1,0 +1,80 @@
+import Apus
+import ApusModels
+
+/// Detects methods that resemble ``ChatAgent``'s `mayDecide`. Do not use this protocol.
+///
+/// An optimized build removes a method that satisfies no requirement, so each likely mistake is one here.
+public protocol _MayDecideNearMisses {
+    associatedtype _DecideMiss = NoAuthorization
+
+    /// Detects a form without a result. Inference cannot tell it from the correct form, so it is called.
+    @_disfavoredOverload
+    func mayDecide(on: ToolUse, caller: RequestContext?) async throws
+    func mayDecide(on: ToolUse, caller: Caller?) async throws -> _DecideMiss
+    func mayDecide(on: ToolUse, caller: Caller) async throws -> _DecideMiss
+    func mayDecide(on: ToolUse, caller: RequestContext) async throws -> _DecideMiss
+    func mayDecide(on: ToolCall, caller: Caller?) async throws -> _DecideMiss
+    func mayDecide(on: ToolCall, caller: Caller) async throws -> _DecideMiss
+    func mayDecide(on: ToolCall, caller: RequestContext?) async throws -> _DecideMiss
+    func mayDecide(_: ToolUse, caller: RequestContext?) async throws -> _DecideMiss
+    func mayDecide(_: ToolUse, _: RequestContext?) async throws -> _DecideMiss
+    func mayDecide(use: ToolUse, caller: RequestContext?) async throws -> _DecideMiss
+    func mayDecide(on: ToolUse) async throws -> _DecideMiss
+    static func mayDecide(on: ToolUse, caller: RequestContext?) async throws -> _DecideMiss
+}
+
+/// Default implementations. They are generic over `_DecideMiss`, so they do not affect its inference.
+extension _MayDecideNearMisses {
+    @_disfavoredOverload
+    public func mayDecide(on: ToolUse, caller: RequestContext?) {}
+    public func mayDecide(on: ToolUse, caller: Caller?) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(on: ToolUse, caller: Caller) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(on: ToolUse, caller: RequestContext) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(on: ToolCall, caller: Caller?) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(on: ToolCall, caller: Caller) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(on: ToolCall, caller: RequestContext?) throws -> _DecideMiss {
+        throw Unused()
+    }
+    public func mayDecide(_: ToolUse, caller: RequestContext?) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(_: ToolUse, _: RequestContext?) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(use: ToolUse, caller: RequestContext?) throws -> _DecideMiss {
+        throw Unused()
+    }
+    public func mayDecide(on: ToolUse) throws -> _DecideMiss { throw Unused() }
+    public static func mayDecide(on: ToolUse, caller: RequestContext?) throws -> _DecideMiss {
+        throw Unused()
+    }
+}
+
+extension _MayDecideNearMisses {
+    /// Calls a `mayDecide` that has no result, and so can reject a caller only by throwing.
+    func requireDecision(on use: ToolUse, caller: RequestContext?) async throws {
+        try await mayDecide(on: use, caller: caller) as Void
+    }
+}
+
+extension ChatAgent {
+    private var mayDecideMembers: [TypeMember] {
+        TypeMember.all(of: self).filter { ["maydecide", "candecide"].contains($0.name.lowercased()) }
+    }
+
+    /// Whether the kind declares anything that resembles `mayDecide`, correctly or not.
+    var attemptsMayDecide: Bool { _DecideMiss.self != NoAuthorization.self || !mayDecideMembers.isEmpty }
+
+    /// A warning if the kind's only `mayDecide` has a wrong signature.
+    public var _ignoredGuards: [String] {
+        let isCorrect = mayDecideMembers.contains {
+            $0.name == "mayDecide" && !$0.isStatic && $0.mentions(["RequestContext"])
+                && $0.shape.replacing(" async", with: "") == "(on: ToolUse, caller: Optional) -> Bool"
+        }
+        guard attemptsMayDecide, !isCorrect else { return [] }
+        return [
+            """
+            `mayDecide` has the wrong signature, so nobody can approve or deny a tool call; write `func \
+            mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool`, optionally with `async` or `throws`
+            """
+        ]
+    }
+}
+
+private struct Unused: Error {}

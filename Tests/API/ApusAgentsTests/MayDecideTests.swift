@@ -1,0 +1,65 @@
+import Apus
+import ApusAgents
+import ApusClient
+import ApusTesting
+import Testing
+
+// Private types have no symbols to find, so they behave as in a release build.
+private protocol Clerk: ChatAgent { init() }
+extension Clerk {
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let tool: Tool<Self> = .turn("pay", "", needsApproval: true) { (_, _: NoInput) in "paid" }
+        try await workflow.chat(model: ScriptedModel(.call("pay"), .text("Done.")), tools: [tool])
+    }
+}
+private protocol StrictClerk: Clerk {}
+extension StrictClerk { func mayDecide(on: ToolUse, caller: RequestContext?) async -> Bool { false } }
+
+private struct Open: Clerk {}
+private struct Inherited: StrictClerk {}
+private struct Mutating: Clerk {
+    mutating func mayDecide(on: ToolUse, caller: RequestContext?) -> Bool { false }
+}
+private struct Throwing: Clerk {
+    func mayDecide(on: ToolUse, caller: RequestContext?) throws -> Bool {
+        throw ActorError("closed", "closed")
+    }
+}
+private struct WrongTypes: Clerk { func mayDecide(on: ToolCall, caller: Caller?) -> Bool { true } }
+private struct NoResult: Clerk {
+    func mayDecide(on: ToolUse, caller: RequestContext?) throws { throw ActorError("closed", "closed") }
+}
+private struct Delegating: Clerk {
+    func mayDecide(on use: ToolUse, caller: RequestContext?) async throws -> Bool { mayDecide(on: use) }
+    func mayDecide(on: ToolUse) -> Bool { true }
+}
+private struct Desk<Kind: Clerk>: Registry { let clerk: Kind = Kind() }
+
+@Suite("Signatures of mayDecide")
+struct MayDecideTests {
+    private func outcome<Kind: Clerk>(_: Kind.Type) async throws -> String
+    where Kind.Actions == ChatActions<Kind> {
+        let node = try await TestNode(Desk<Kind>(), timeout: .seconds(60))
+        let chat = node.client.clerk("a")
+        try await chat.prompt(Prompt("Pay"))
+        try await node.settle()
+        let id = try #require(try await chat.transcript(nil).first?.toolUses.first?.id)
+        var outcome = "approved"
+        do { try await chat.approve(Approval(id: id, approved: true)) } catch let error as ActorError {
+            outcome = error.message.contains("wrong signature") ? "near miss" : error.code
+        }
+        await node.stop()
+        return outcome
+    }
+
+    @Test("Throwing and asynchronous forms are called, and a wrong signature denies every caller")
+    func forms() async throws {
+        #expect(try await outcome(Open.self) == "approved")
+        #expect(try await outcome(Delegating.self) == "approved")
+        #expect(try await outcome(Inherited.self) == "forbidden")
+        #expect(try await outcome(Mutating.self) == "forbidden")
+        #expect(try await outcome(Throwing.self) == "closed")
+        #expect(try await outcome(NoResult.self) == "closed")
+        #expect(try await outcome(WrongTypes.self) == "near miss")
+    }
+}
