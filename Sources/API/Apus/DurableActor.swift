@@ -84,6 +84,11 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     ///
     /// The turn commits together with the end of the run. If it throws, the run is still cancelled.
     func onCancel(_ turn: inout Turn<Self>, _ cancellation: RunCancellation) throws -> CancelOutput
+    /// Called when the run ends while messages are queued, after `onFailure` or `onCancel`.
+    ///
+    /// The turn commits together with the end of the run. Messages that the method does not take stay in
+    /// their queues, and the node logs a warning. If the method throws, all messages stay.
+    func onUnreadMessages(_ turn: inout Turn<Self>, _ messages: inout UnreadMessages<Self>) throws
 
     /// Creates ``Turn/memory`` each time the actor is loaded into memory, before `onCreate` and `onWake`.
     func makeMemory() -> MakeMemoryOutput
@@ -173,6 +178,8 @@ extension DurableActor {
     public func onDestroy(_ turn: inout Turn<Self>) throws {}
     /// The default implementation does nothing.
     public func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) throws {}
+    /// The default implementation leaves the messages in their queues.
+    public func onUnreadMessages(_ turn: inout Turn<Self>, _ messages: inout UnreadMessages<Self>) throws {}
     /// The default implementation, for kinds without a workflow.
     public func run(_ workflow: inout Workflow<Self>) async throws {}
 

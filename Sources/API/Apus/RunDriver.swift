@@ -76,7 +76,13 @@ package protocol RunDriver: AnyObject, Sendable {
     ) async throws -> UInt64
     /// Skips a recorded operation that was removed from the code.
     @concurrent func leaveOut(
-        _ name: String, _ kind: OperationKind, in scope: WorkflowCore.Node
+        _ name: String, _ kind: OperationKind, in scope: WorkflowCore.Node, abandonsAttempts: Bool
+    ) async throws
+    /// Returns the items that an earlier execution recorded for a `forEach`.
+    @concurrent func recordedItems(of name: String, in scope: WorkflowCore.Node) async throws -> FanOutItems?
+    /// Completes the run and throws `RunClosed`, unless a message is queued.
+    @concurrent func endIfQueuesAreEmpty(
+        _ name: String, in scope: WorkflowCore.Node, output: [UInt8]
     ) async throws
     /// Runs the branches of a join or race concurrently, and returns their outcomes in order.
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult]
@@ -146,14 +152,16 @@ package final class StepRequest: Sendable {
     /// Whether this step compensates another step.
     package let isRollback: Bool
     package let limit: StepLimit?
+    package let formerName: String?
 
     init(
         name: String, scope: WorkflowCore.Node, retry: RetryPolicy, retryIf: (@Sendable (any Error) -> Bool)?,
         timeout: Duration?, ephemeral: Bool, effect: @escaping @Sendable () async throws -> RecordedValue,
         commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?,
         rollback: (@Sendable (OperationResult?) async throws -> Void)? = nil, rollsBackFailure: Bool = false,
-        limit: StepLimit? = nil
+        limit: StepLimit? = nil, formerName: String? = nil
     ) {
+        self.formerName = formerName
         self.limit = limit
         self.name = name
         self.scope = scope
@@ -188,6 +196,7 @@ package final class StepRequest: Sendable {
         rollback = nil
         rollsBackFailure = false
         isRollback = true
+        formerName = nil
     }
 }
 
@@ -215,6 +224,8 @@ package struct ForkRequest: Sendable {
     /// Whether the first branch waits for a stop message. If so, the other branches start new work only while
     /// that branch is waiting.
     package var isStoppable = false
+    /// The identities to record for a new `forEach`.
+    package var items: FanOutItems?
 }
 
 package enum BranchResult: Sendable {

@@ -60,7 +60,8 @@ extension Workflow {
     /// Runs the body concurrently for each item, and returns the results in the order of the items.
     /// - Parameters:
     ///   - name: A name that is unique within its scope.
-    ///   - items: The items, which must be the same on every replay.
+    ///   - items: The items, which must be the same on every replay, in any order. Other items stall the run.
+    ///     `Identifiable` items are compared by their IDs, and all others by their values.
     ///   - limit: The maximum number of concurrent branches, or `nil` for no limit.
     ///   - failFast: Whether to cancel the other branches as soon as one fails.
     ///   - body: The code of one branch.
@@ -70,11 +71,37 @@ extension Workflow {
         _ name: String, over items: [Item], limit: Int? = nil, failFast: Bool = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Item) async throws -> Value
     ) async throws -> [Value] {
-        let requests = items.enumerated().map { place, item in
-            request(Branch(String(place)) { branch in try await body(&branch, item) }, of: name)
+        guard let recorded = try await driver.recordedItems(of: name, in: scope) else {
+            let isRecordable = (1...BranchRecord.countMax).contains(items.count)
+            return try await fanOut(
+                name, over: items, recording: isRecordable ? ItemIdentity.record(items) : nil, limit: limit,
+                failFast: failFast, body)
         }
-        return try await fork(name, .all(failFast: failFast), limit: limit, requests)
-            .map { try value(of: $0, as: Value.self, name) }
+        guard let order = recorded.order(of: ItemIdentity.json(of: items, usesIDs: recorded.usesIDs)) else {
+            throw record(of: name).mismatch(
+                """
+                the items differ from those in the history; compute the items in a step or a turn, and \
+                keep their properties until the run ends
+                """)
+        }
+        return try await fanOut(name, over: items, order: order, limit: limit, failFast: failFast, body)
+    }
+
+    /// Runs one branch for each item. With the defaults, the items must have the same order on every replay.
+    /// - Parameter order: the index of each branch's item.
+    @discardableResult
+    package mutating func fanOut<Item: Sendable, Value: Codable & Sendable>(
+        _ name: String, over items: [Item], order: [Int]? = nil, recording identities: FanOutItems? = nil,
+        limit: Int? = nil, failFast: Bool = false,
+        _ body: @escaping @Sendable (inout Workflow<Definition>, Item) async throws -> Value
+    ) async throws -> [Value] {
+        let order = order ?? Array(items.indices)
+        let requests = order.enumerated().map { place, index in
+            request(Branch(String(place)) { branch in try await body(&branch, items[index]) }, of: name)
+        }
+        return try await fork(
+            name, .all(failFast: failFast), limit: limit, requests, items: identities, order: order
+        ).map { try value(of: $0, as: Value.self, name) }
     }
 
     /// Runs the body concurrently for each item, and waits for all of them.
@@ -131,14 +158,16 @@ extension Workflow {
     }
 
     /// Runs the branches, and throws `BranchesFailed` unless enough succeed to satisfy the rule.
+    /// - Parameter order: the position of each branch's outcome in the result.
     private func fork(
         _ name: String, _ rule: Fork.Rule, limit: Int?, _ branches: [ForkRequest.Branch],
-        isStoppable: Bool = false
+        isStoppable: Bool = false, items: FanOutItems? = nil, order: [Int]? = nil
     ) async throws -> [BranchResult] {
-        let results = try await driver.fork(
+        var results = try await driver.fork(
             ForkRequest(
                 name: name, scope: scope, rule: rule, limit: limit, branches: branches,
-                isStoppable: isStoppable))
+                isStoppable: isStoppable, items: items))
+        for (index, result) in zip(order ?? [], results) { results[index] = result }
         let failures = zip(branches, results).compactMap { branch, result -> BranchesFailed.Branch? in
             guard case .failed(let failure) = result else { return nil }
             return .init(name: branch.name, type: failure.type, message: failure.message)

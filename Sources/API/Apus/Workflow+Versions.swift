@@ -42,7 +42,17 @@ extension Workflow {
     ///
     /// Keep this call in place of the operation until no run has it in its history. A run that must
     /// compensate a removed step waits for code that has the step's `rollback:` closure.
+    ///
+    /// If a deploy interrupted the removed step, the run stalls before the next step, which might repeat the
+    /// effect. Rename a step with `formerly:`, or use ``removed(_:was:abandoningAttempt:)``.
     public mutating func removed(_ name: String, was operation: RemovedOperation) async throws {
-        try await driver.leaveOut(name, operation.kind, in: scope)
+        try await removed(name, was: operation, abandoningAttempt: false)
+    }
+
+    /// Skips a removed operation. Pass `true` to continue even if a step in it has an unknown outcome.
+    public mutating func removed(
+        _ name: String, was operation: RemovedOperation, abandoningAttempt: Bool
+    ) async throws {
+        try await driver.leaveOut(name, operation.kind, in: scope, abandonsAttempts: abandoningAttempt)
     }
 }

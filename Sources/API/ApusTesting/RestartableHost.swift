@@ -40,6 +40,7 @@ final class RestartableHost: ActorService {
         /// The pending `activity(of:)` calls.
         var activityWaiters: [UInt64: CheckedContinuation<HostActivity?, Never>] = [:]
         var lastNumber: UInt64 = 0
+        var hasDeployed: Bool = false
     }
 
     let clock: ManualClock
@@ -47,7 +48,7 @@ final class RestartableHost: ActorService {
     private let logger: Logger
     private let state: Mutex<State>
     private let plan = CrashPlan.current
-    private let faults: StepFaults
+    let faults: StepFaults
 
     init(
         _ definitions: [any ActorKindDefinition], clock: ManualClock, settings: HostSettings, logger: Logger,
@@ -103,6 +104,9 @@ final class RestartableHost: ActorService {
             old.host.abandon()
             faults.begin(incarnation: old.number + 1)
             state.definitions = program ?? state.definitions
+            if program != nil { state.hasDeployed = true }
+            var settings = settings
+            settings.isFirstProgram = !state.hasDeployed
             let store = old.store.reopened()
             let host = Self.host(
                 state.definitions, store, clock, settings, logger, faults, incarnation: old.number + 1)
@@ -152,6 +156,14 @@ final class RestartableHost: ActorService {
                     returning: activity)
             }
         }
+    }
+
+    /// Adds the running attempts to their histories, which a real node does after a short time.
+    func recordRunningAttempts() async {
+        let instance = instance
+        instance.host.recordRunningAttempts()
+        // The first round trip follows the records, and the second follows the write of their batch.
+        for _ in 0..<2 { _ = await activity(of: instance) }
     }
 
     /// Performs a request, retrying across crashes.

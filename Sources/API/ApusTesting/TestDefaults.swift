@@ -19,6 +19,8 @@ extension HostSettings {
     static var forTests: HostSettings {
         var settings = HostSettings(shards: 1, stepStopTimeout: .zero)
         settings.observingPause = .zero
+        settings.replayAudit = ReplayFindings.report
+        settings.isFirstProgram = true
         return settings
     }
 }

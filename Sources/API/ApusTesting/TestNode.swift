@@ -25,7 +25,10 @@ public final class TestNode<R: Registry>: Sendable {
     public let client: Client<R>
     let restartableHost: RestartableHost
     let webhooks: [WebhookRoute]
-    private let faults = StepFaults()
+    private var faults: StepFaults { restartableHost.faults }
+    /// The node whose `deploy(switchingTo:)` returned this one. It owns the host.
+    private let original: (any Sendable)?
+    private let logger: Logger
     private let gateway: ClientGateway
     private let timeout: Duration
 
@@ -35,19 +38,27 @@ public final class TestNode<R: Registry>: Sendable {
     ///   - start: The initial virtual time.
     ///   - timeout: The real time that `settle` and `advance` wait for work to finish.
     ///   - logger: The logger. The default logs only critical messages.
-    public init(
+    public convenience init(
         _ registry: R, startingAt start: Date = Date(timeIntervalSince1970: 1_800_000_000),
         timeout: Duration = .seconds(10), logger: Logger? = nil
     ) async throws {
         let logger = Logger.forTests(logger)
-        self.timeout = timeout
         let kinds = try RegistryReader.kinds(of: registry)
-        webhooks = try WebhookRoute.all(of: kinds, logger: logger)
+        let webhooks = try WebhookRoute.all(of: kinds, logger: logger)
+        let host = RestartableHost(
+            kinds, clock: ManualClock(startingAt: start), settings: .forTests, logger: logger,
+            faults: StepFaults())
+        try await self.init(host, webhooks, timeout: timeout, logger: logger, original: nil)
+    }
+
+    private init(
+        _ host: RestartableHost, _ webhooks: [WebhookRoute], timeout: Duration, logger: Logger,
+        original: (any Sendable)?
+    ) async throws {
+        (restartableHost, self.webhooks, self.timeout) = (host, webhooks, timeout)
+        (self.logger, self.original) = (logger, original)
         var configuration = GatewayConfiguration()
         configuration.webhooks = webhooks
-        restartableHost = RestartableHost(
-            kinds, clock: ManualClock(startingAt: start), settings: .forTests,
-            logger: logger, faults: faults)
         gateway = try await ClientGateway.start(
             service: restartableHost, host: "127.0.0.1", port: 0, configuration: configuration, logger: logger
         )
@@ -68,15 +79,16 @@ public final class TestNode<R: Registry>: Sendable {
     public var url: String { "http://127.0.0.1:\(gateway.port)" }
 
     deinit {
-        Task { [client, gateway, restartableHost] in await Self.end(client, gateway, restartableHost) }
+        let host = original == nil ? restartableHost : nil
+        Task { [client, gateway] in await Self.end(client, gateway, host) }
     }
 
     private static func end(
-        _ client: Client<R>, _ gateway: ClientGateway, _ restartableHost: RestartableHost
+        _ client: Client<R>, _ gateway: ClientGateway, _ restartableHost: RestartableHost?
     ) async {
         await client.close()
         await gateway.stop(within: .zero)
-        restartableHost.end()
+        restartableHost?.end()
     }
 
     /// Stops the node immediately. Otherwise it stops when the test releases it.
@@ -124,6 +136,26 @@ public final class TestNode<R: Registry>: Sendable {
     /// Simulates a crash, and restarts with another registry value on the same data.
     public func deploy(_ registry: R) throws {
         restartableHost.crash(into: try RegistryReader.kinds(of: registry))
+    }
+
+    /// Restarts with another registry on the same data, interrupting the running steps.
+    ///
+    /// ```swift
+    /// let old = try await TestNode(ShopV1())
+    /// try await old.client.order("a").create()
+    /// let new = try await old.deploy(switchingTo: ShopV2())
+    /// try await new.client.order("a").awaitRun()
+    /// ```
+    /// - Returns: The same node, with a client for the new registry. The earlier client stays connected, so
+    ///   you can test callers that have not been updated.
+    @discardableResult
+    public func deploy<Next: Registry>(switchingTo registry: Next) async throws -> TestNode<Next> {
+        let kinds = try RegistryReader.kinds(of: registry)
+        let webhooks = try WebhookRoute.all(of: kinds, logger: logger)
+        await restartableHost.recordRunningAttempts()
+        restartableHost.crash(into: kinds)
+        return try await TestNode<Next>(
+            restartableHost, webhooks, timeout: timeout, logger: logger, original: self)
     }
 
     /// Makes attempts of a step throw before its closure runs.

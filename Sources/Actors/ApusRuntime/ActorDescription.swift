@@ -203,7 +203,7 @@ enum ActorDescription {
             json.address(address)
             json.member("entries") { json in
                 json.array { json in
-                    for entry in entries where entry.operation.kind != .iteration {
+                    for entry in entries where !entry.operation.kind.isHidden {
                         let isCancelled = isInside(entry, of: cancelled)
                         let name = lineage.stepName(run, entry.sequence)
                         json.element { write(entry, name, isCancelled: isCancelled, &$0) }
@@ -289,7 +289,7 @@ enum ActorDescription {
         case .send(let sent):
             status("completed")
             json.member("to") { $0.string(sent.target) }
-        case .checkpoint, .iteration: status("completed")
+        case .checkpoint, .iteration, .items: status("completed")
         case .version(let version):
             status("completed")
             json.member("value") { $0.raw(String(version)) }

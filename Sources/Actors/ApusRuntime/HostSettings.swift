@@ -54,6 +54,10 @@ package struct HostSettings: Sendable {
     package var steppedTraps: SteppedTraps?
     /// If set, runs only replay their history. The closure receives the incompatibility, or nil on success.
     package var replayCheck: (@Sendable (_ mismatch: String?) -> Void)?
+    /// If set, runs replay before each new operation. The closure receives each difference that this reveals.
+    package var replayAudit: (@Sendable (_ finding: String) -> Void)?
+    /// Whether no other program has written to the store. Only a test can know this.
+    package var isFirstProgram: Bool = false
     /// A test hook that runs before each step attempt. If it throws, the step's body is skipped.
     package var beforeEffect: (@Sendable () async throws -> Void)?
     /// The tracer that was installed when the settings were created; nil if there is none.

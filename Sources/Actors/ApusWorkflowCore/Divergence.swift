@@ -10,6 +10,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case unvisited([String])
         /// The recorded branches of a join or race differ from those in the code.
         case branches(recorded: [String], asked: [String])
+        /// The code removed a step whose attempt was interrupted, and continues with new work.
+        case attemptRemoved(successor: String)
         /// The code used one name twice in a scope.
         case nameReused
         /// The name or the nesting depth exceeds a limit.
@@ -35,21 +37,45 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             ": first \(use(first)), then \(use(again))" + (previous.map { " after \"\($0)\"" } ?? "")
     }
 
-    package var description: String {
+    package var description: String { message(isCodeUnchanged: false) }
+
+    /// The remedy for code that behaves differently in two executions.
+    package static let determinismAdvice: String = """
+        the workflow is not deterministic: read `Date()`, `UUID()`, random numbers and `workflow.state` in \
+        a step or a turn, and sort sets and dictionaries
+        """
+
+    /// Describes the mismatch and its remedy.
+    /// - Parameter isCodeUnchanged: whether the running code is known to have recorded the history.
+    package func message(isCodeUnchanged: Bool) -> String {
+        let removal = #"replace it with `try await workflow.removed("…", was: …)`"#
+        switch reason {
+        case .nameReused, .limit, .attemptRemoved: return mismatch
+        case _ where isCodeUnchanged:
+            return "\(mismatch); no deploy has happened, so \(Self.determinismAdvice)"
+        case .kind, .branches: return mismatch
+        case .unvisited: return "\(mismatch); if you removed an operation, \(removal)"
+        case .unexpected(let asked, _):
+            return """
+                \(mismatch); if you added an operation, guard it with `if try await workflow.version("…", \
+                latest: 2) > 1`; if you removed one, \(removal)
+                """ + (asked == .step ? "; if you renamed a step, pass its old name as `formerly:`" : "")
+        }
+    }
+
+    private var mismatch: String {
         let place = path.components.isEmpty ? "the run" : "\"\(path)\""
         return switch reason {
         case .kind(let recorded, let asked):
             "at \(place) the history has a \(recorded) and the code asks for a \(asked)"
         case .unexpected(let asked, let recorded):
+            "at \(place) the code asks for a new \(asked), but the history has \(Self.list(recorded)) next"
+        case .unvisited(let recorded): "\(place) ended, but the history also has \(Self.list(recorded))"
+        case .attemptRemoved(let successor):
             """
-            at \(place) the code asks for a new \(asked), but the history has \(Self.list(recorded)) \
-            next; if you added an operation, guard it with `if try await workflow.version("…", latest: 2) \
-            > 1`; if you removed one, replace it with `try await workflow.removed("…", was: …)`
-            """
-        case .unvisited(let recorded):
-            """
-            \(place) ended, but the history also has \(Self.list(recorded)); if you removed an operation, \
-            replace it with `try await workflow.removed("…", was: …)`
+            the removed step \(place) was interrupted and may have had its effect; if "\(successor)" \
+            replaces it, use `formerly:` instead of `removed`; otherwise pass `abandoningAttempt: true` to \
+            `removed`
             """
         case .branches(let recorded, let asked):
             "the history of \(place) has the branches \(Self.list(recorded)), "

@@ -2,7 +2,7 @@ import ApusBase
 
 /// The recorded state of a step.
 package enum StepState: Hashable, Sendable {
-    /// An attempt has started. Recorded only if the step cannot be retried, or is compensated on failure.
+    /// An attempt has started. Most steps record this only if their first attempt takes a while.
     case started
     case completed(value: [UInt8])
     /// The step is retried at this time. `interruptions` counts the attempts cut short by a process exit or
@@ -112,6 +112,8 @@ package enum HistoryOperation: Hashable, Sendable {
     case iteration(startedAt: UInt64, state: [UInt8])
     /// The code version that the run follows from this point.
     case version(UInt64)
+    /// The items of the enclosing `forEach`.
+    indirect case items(FanOutItems)
 
     package var kind: OperationKind {
         switch self {
@@ -130,6 +132,7 @@ package enum HistoryOperation: Hashable, Sendable {
         case .attempt: .attempt
         case .iteration: .iteration
         case .version: .version
+        case .items: .items
         }
     }
 }
@@ -137,10 +140,12 @@ package enum HistoryOperation: Hashable, Sendable {
 /// The kinds of operation in a run's history.
 package enum OperationKind: UInt8, Sendable, CaseIterable {
     case step = 1, turn, sleep, next, loop, completion, call, send, join, race, rollback,
-        checkpoint, attempt, iteration, version
+        checkpoint, attempt, iteration, version, items
 
+    /// Whether it serves only the replay, and is omitted from descriptions of the history.
+    package var isHidden: Bool { self == .iteration || self == .items }
     /// Whether it is attached to another operation instead of being part of the code's sequence.
-    var isAttachment: Bool { self == .completion || self == .rollback }
+    var isAttachment: Bool { self == .completion || self == .rollback || self == .items }
     /// Whether it holds other operations.
     var isScope: Bool { [.loop, .join, .race, .attempt].contains(self) }
     /// Whether replay expects the code to visit it.
@@ -153,8 +158,8 @@ package struct HistoryEntry: Hashable, Sendable {
     ///
     /// Each version added: 2, message priority and delivery count; 3, messages to other actors; 4,
     /// interrupted attempts; 5, branches and compensation; 6, results of failed steps; 7, code versions; 8,
-    /// error values; 9, input digests; 10, message senders; 11, message origins.
-    package static let version: UInt8 = 11
+    /// error values; 9, input digests; 10, message senders; 11, message origins; 12, fan-out items.
+    package static let version: UInt8 = 12
     /// How many failed attempts a step's entry keeps.
     package static let failuresMax = 20
 
@@ -227,6 +232,7 @@ extension OperationKind {
         case .call, .send: 3
         case .join, .race, .rollback, .checkpoint, .attempt, .iteration: 5
         case .version: 7
+        case .items: 12
         }
     }
 }
@@ -302,6 +308,7 @@ extension HistoryOperation {
             writer.varint(startedAt)
             writer.blob(state)
         case .version(let number): writer.varint(number)
+        case .items(let items): items.write(to: &writer)
         }
     }
 
@@ -355,6 +362,7 @@ extension HistoryOperation {
         case .join: return .join(try BranchRecord.readAll(&reader))
         case .race: return .race(try BranchRecord.readAll(&reader))
         case .checkpoint: return .checkpoint
+        case .items: return .items(try FanOutItems(from: &reader))
         case .attempt:
             return .attempt(
                 try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) })

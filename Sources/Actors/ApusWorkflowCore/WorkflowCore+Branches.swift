@@ -172,7 +172,7 @@ extension WorkflowCore {
 
     /// Returns the names of the branches in the history of a join or race.
     package func recordedBranches(of fork: Node) -> [String] {
-        items[Int(fork.index)].children.keys.map(\.description).sorted()
+        items[Int(fork.index)].children.keys.filter { $0 != Self.itemsComponent }.map(\.description).sorted()
     }
 
     mutating func pass(_ time: UInt64, at index: Int32) {

@@ -39,6 +39,8 @@ package struct WorkflowCore: Sendable {
     /// The progress of the branches started in the current execution, by node index.
     var branches: [Int32: Progress] = [:]
     var enteredBranchCount = 0
+    /// The interrupted step that the code has just skipped with `removed`, by scope.
+    var removedAttempts: [Node: HistoryPath] = [:]
     package private(set) var nextSequence: UInt64 = 1
     /// The node indexes of pending compensations, by sequence number.
     var dueRollbacks: [UInt64: Int32] = [:]
@@ -102,6 +104,7 @@ package struct WorkflowCore: Sendable {
     package mutating func visit(
         _ component: PathComponent, kind: OperationKind, in scope: Node
     ) throws(Divergence) -> (node: Node, recorded: HistoryOperation?) {
+        if !removedAttempts.isEmpty { try checkSuccessor(component, kind: kind, in: scope) }
         let parent = scope.index
         if let child = items[Int(parent)].children[component] {
             let node = node(child)
@@ -352,50 +355,6 @@ package struct WorkflowCore: Sendable {
         items.compactMap(\.entry).sorted { $0.sequence < $1.sequence }
     }
 
-    // MARK: Code changes
-
-    /// Returns whether the run passed this point under older code that had no operation with this name.
-    package func hasPassed(_ name: String, in scope: Node) -> Bool {
-        let item = items[Int(scope.index)]
-        return item.children[.name(name)] == nil && (item.unvisited > 0 || hasEnded(scope))
-    }
-
-    /// Returns whether the history records the end of a scope or of an enclosing scope.
-    private func hasEnded(_ scope: Node) -> Bool {
-        guard !isReplayOnly(scope) else { return true }
-        var index = Int(scope.index)
-        while index > 0 {
-            let (item, parent) = (items[index], Int(items[index].parent))
-            switch (item.component, items[parent].entry?.operation) {
-            case (.iteration(let number), .loop(let current, _, let result)?):
-                if number < current || result != nil { return true }
-            case (_, .join?), (_, .race?): return true
-            default: break
-            }
-            if case .attempt = item.entry?.operation { return true }
-            index = parent
-        }
-        return false
-    }
-
-    /// Skips an operation that was removed from the code, if an earlier version recorded it.
-    package mutating func leaveOut(
-        _ name: String, _ kind: OperationKind, in scope: Node
-    ) throws(Divergence) {
-        guard let child = items[Int(scope.index)].children[.name(name)] else { return }
-        guard !items[Int(child)].visited else {
-            throw Divergence(path: path(of: node(child)), reason: .nameReused)
-        }
-        let entry = items[Int(child)].entry
-        let recorded = entry?.operation.kind ?? holder(child)
-        guard recorded == kind || entry == nil && recorded == .join && [.race, .attempt].contains(kind) else {
-            throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
-        }
-        items[Int(scope.index)].unvisited -= 1
-        if let entry { pass(entry, at: child) }
-        markSubtreeVisited(child)
-    }
-
     // MARK: The tree
 
     func node(_ index: Int32) -> Node { Node(index: index, generation: items[Int(index)].generation) }
@@ -437,7 +396,7 @@ package struct WorkflowCore: Sendable {
 
     /// Marks an operation and its descendants as visited. Responses to its pending calls are still recorded,
     /// because a recovery or rewind can resume the code that waits for them.
-    private mutating func markSubtreeVisited(_ index: Int32) {
+    mutating func markSubtreeVisited(_ index: Int32) {
         let operation = items[Int(index)].entry?.operation
         if !items[Int(index)].visited {
             items[Int(index)].visited = true

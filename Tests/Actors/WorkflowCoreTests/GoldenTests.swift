@@ -57,6 +57,10 @@ struct GoldenTests {
         (.attempt(failure), [13, 1, 1, 0x45, 2, 0x6E, 0x6F]),
         (.iteration(startedAt: 300, state: [0x5B, 0x5D]), [14, 0xAC, 2, 2, 0x5B, 0x5D]),
         (.version(300), [15, 0xAC, 2]),
+        (
+            .items(FanOutItems([Array("[]".utf8)], usesIDs: true)),
+            [16, 1, 1, 0, 1] + repeatElement(0, count: 16)
+        ),
     ]
     static let sent = SentMessage(target: "k/a", partition: 258, number: 300)
     static let place: [UInt8] = [3, 0x6B, 0x2F, 0x61, 2, 1, 0, 0, 0xAC, 2]
@@ -68,6 +72,7 @@ struct GoldenTests {
             case .call, .send: 3
             case .join, .race, .rollback, .checkpoint, .attempt, .iteration: 5
             case .version: 7
+            case .items: 12
             }
         return [version] + head.dropFirst()
     }
@@ -238,8 +243,8 @@ struct GoldenTests {
 
     @Test("Unknown versions and tags are rejected")
     func unknownVersionsAndTagsAreRejected() {
-        #expect(throws: WireError.version(what: "history entry", found: 12, newest: 11)) {
-            try HistoryEntry.decode([12] + Self.head.dropFirst() + [6, 1])
+        #expect(throws: WireError.version(what: "history entry", found: 13, newest: 12)) {
+            try HistoryEntry.decode([13] + Self.head.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
             try HistoryEntry.decode(Self.head(.race) + [16, 1])

@@ -88,7 +88,7 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
                     finishReason: response.finishReason, usage: usage)
             }
             let delegations = toolbox.delegations(in: calls)
-            let outputs: [ToolOutput] = try await workflow.forEach("\(name)-calls-\(round)", over: calls) {
+            let outputs: [ToolOutput] = try await workflow.fanOut("\(name)-calls-\(round)", over: calls) {
                 branch, call in
                 try await toolbox.run(
                     ToolCallContext(call: call, delegations: delegations, usageScope: scope), in: &branch)

@@ -13,8 +13,9 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         // A single call needs no fork, which saves a commit.
         guard calls.count > 1 else { return try await run(calls[0], delegations: 1, in: &workflow) }
         let delegations = toolbox.delegations(in: calls.map(\.call))
-        try await workflow.forEach("calls", over: calls) { branch, call in
+        try await workflow.fanOut("calls", over: calls) { branch, call in
             try await run(call, delegations: delegations, in: &branch)
+            return NoOutput()
         }
     }
 

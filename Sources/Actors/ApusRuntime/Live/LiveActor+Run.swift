@@ -14,6 +14,13 @@ extension LiveActor: RunHost {
     var holdsSteps: Bool { partition.holdsSteps || shard.stop.holdsSteps }
     var durability: (wake: WakeTime, isCommitted: Bool) { (commit.wake, partition.committed >= lastPosition) }
 
+    var isCodeUnchanged: Bool {
+        // An actor's ID is the position of its first record. A restore, which is a command, replaces the history.
+        shard.settings.isFirstProgram
+            || shard.settings.replayCheck == nil && id.rawValue > partition.start.rawValue
+                && run.record.steering.isEmpty
+    }
+
     var pausedSince: Timestamp? {
         let kinds = shard.settings.pausedKinds
         let isPaused = kinds.contains(address.kind.name) || kinds.contains("*")

@@ -76,7 +76,7 @@ struct ChangeReport {
     /// Removes iteration entries, which observers never see, from `retained`. Such an entry may reuse the
     /// sequence number of a deleted entry that an observer still has.
     mutating func removeHiddenEntries() {
-        for entry in entries where entry.operation.kind == .iteration {
+        for entry in entries where entry.operation.kind.isHidden {
             retained.remove(contentsOf: entry.sequence..<entry.sequence + 1)
         }
     }
@@ -117,7 +117,7 @@ struct ChangeReport {
     /// - Returns: the number of entries that were written or skipped; at least one if there are any.
     private func write(within bytesMax: Int, _ json: inout JSONText) -> Int {
         var isFirst = true
-        for (index, entry) in entries.enumerated() where entry.operation.kind != .iteration {
+        for (index, entry) in entries.enumerated() where !entry.operation.kind.isHidden {
             let isWritten = json.element(within: isFirst ? .max : bytesMax) { write(entry, &$0) }
             guard isWritten else { return index }
             isFirst = false

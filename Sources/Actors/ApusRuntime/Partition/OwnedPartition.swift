@@ -48,7 +48,7 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var sweeper = Sweeper(self)
 
     /// The end of the log before the epoch, or the position at which a cancelled handover stopped.
-    private var start: LogPosition
+    private(set) var start: LogPosition
     private(set) var position: LogPosition
     private var hash: UInt64
     private(set) var committed: LogPosition

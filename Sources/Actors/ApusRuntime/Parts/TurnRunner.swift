@@ -25,6 +25,20 @@ struct RecordableTurn {
         operations.isEmpty && broadcasts.isEmpty && posts.isEmpty && connections.isEmpty && !changesStreams
             && !destroys
     }
+
+    /// Combines two consecutive turns for one record.
+    func followed(by next: RecordableTurn) -> RecordableTurn {
+        var both = self
+        both.operations += next.operations
+        both.broadcasts += next.broadcasts
+        both.posts += next.posts
+        both.connections += next.connections
+        both.hasMessages = hasMessages || next.hasMessages
+        both.hasSchedules = hasSchedules || next.hasSchedules
+        both.changesStreams = changesStreams || next.changesStreams
+        both.destroys = destroys || next.destroys
+        return both
+    }
 }
 
 /// Runs the turns of an actor atomically (W20), and converts their errors.

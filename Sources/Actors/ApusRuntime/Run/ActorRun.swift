@@ -15,6 +15,8 @@ struct ActorRun {
     var record: RunRecord { run.state.core.record }
     var status: RunStatus { run.state.core.record.status }
     var history: WorkflowCore { run.state.core.history }
+    /// The history that a deploy would find now, including the running attempts.
+    var entriesIfInterrupted: [HistoryEntry] { run.state.core.entriesIfInterrupted(at: run.now) }
     var input: [UInt8]? { run.state.input }
     /// The history of the previous run, if the run was restarted in this activation.
     var previousEntries: [HistoryEntry]? { run.state.commands.previousEntries }
@@ -58,6 +60,7 @@ struct ActorRun {
 
     /// Interrupts the running steps. The next record stores that.
     func interruptSteps() { run.steps.interrupt() }
+    func recordAttempts() { run.attempts.record(olderThan: .zero) }
     func beginHeldSteps() { run.steps.beginHeld() }
     /// Ends the code in this activation: every wait and every later operation throws (W45).
     /// - Parameter isCancelled: whether to cancel its tasks, which is unnecessary if the code only waits.

@@ -66,7 +66,7 @@ struct Compensations {
     /// Registers the compensation of a step at which a replay ends because the step was interrupted.
     func register(interrupted request: StepRequest) {
         guard run.isOpen(request.scope),
-            let node = run.state.core.history.node(named: request.name, in: request.scope),
+            let node = run.state.core.history.node(named: run.steps.name(of: request), in: request.scope),
             let recorded = run.state.core.history.recorded(at: node), recorded.isOpen
         else { return }
         var result: OperationResult?

@@ -75,7 +75,7 @@ struct ForkRunner {
         let asked = request.branches.map(\.name)
         func diverge(from found: [String]) -> RunClosed {
             let path = run.state.core.history.path(of: node)
-            return run.stall("\(Divergence(path: path, reason: .branches(recorded: found, asked: asked)))")
+            return run.stall(Divergence(path: path, reason: .branches(recorded: found, asked: asked)))
         }
         var (request, results) = (request, [BranchResult]?.none)
         switch recorded {
@@ -94,6 +94,12 @@ struct ForkRunner {
             }
             let found = run.state.core.history.recordedBranches(of: node)
             guard Set(asked).isSuperset(of: found) else { throw diverge(from: found) }
+            if let items = request.items, run.host.formatVersion >= .v4,
+                let entry = run.state.core.history.record(items, of: node)
+            {
+                // Effects wait for this record, so an item never runs under another item's keys.
+                run.host.record([TurnOperation(entry)])
+            }
         }
         let execution = Execution(
             request, at: node, ticket: run.state.core.newTicket(), recorded: results, call)

@@ -19,6 +19,8 @@ final class RunState: @unchecked Sendable {
     var input: [UInt8]?
     var execution = RunExecution.State()
     var steps = StepRunner.State()
+    var attempts = AttemptRecorder.State()
+    var audit: ReplayAudit.State?
     var compensations = Compensations.State()
     var forks = ForkRunner.State()
     var stops = StopGate.State()
@@ -50,6 +52,7 @@ struct RunContext: Sendable {
     var execution: RunExecution { RunExecution(run: self) }
     var steps: StepRunner { StepRunner(run: self) }
     var compensations: Compensations { Compensations(run: self) }
+    var attempts: AttemptRecorder { AttemptRecorder(run: self) }
     var forks: ForkRunner { ForkRunner(run: self) }
     var stops: StopGate { StopGate(run: self) }
     var outbox: OutboxGate { OutboxGate(run: self) }
@@ -57,6 +60,7 @@ struct RunContext: Sendable {
     var waits: RunWaits { RunWaits(run: self) }
     var traces: RunTraces { RunTraces(run: self) }
     var catchUp: CatchUp { CatchUp(run: self) }
+    var leftovers: LeftoverMessages { LeftoverMessages(run: self) }
     var messages: RunMessages { RunMessages(run: self) }
 
     // MARK: Operations
@@ -107,6 +111,13 @@ struct RunContext: Sendable {
         return RunClosed()
     }
 
+    @discardableResult
+    func stall(_ divergence: Divergence) -> RunClosed { stall(explain(divergence)) }
+
+    func explain(_ divergence: Divergence) -> String {
+        divergence.message(isCodeUnchanged: host.isCodeUnchanged)
+    }
+
     // MARK: History
 
     /// Looks up an operation in the history. A divergence stalls the run.
@@ -126,7 +137,7 @@ struct RunContext: Sendable {
         do { place = try state.core.history.visit(.name(name), kind: kind, in: scope) } catch {
             // Replay-only code repeats a name if it catches the error that ends it and tries again.
             let isRepeat = error.reason == .nameReused && state.core.history.isReplayOnly(scope)
-            throw isRepeat && execution.toleratesCallAfterEnd() ? RunClosed() : stall(error.description)
+            throw isRepeat && execution.toleratesCallAfterEnd() ? RunClosed() : stall(error)
         }
         guard state.core.history.mayVisit(place.node, place.recorded) else { throw RunClosed() }
         publishPosition(at: place.node)
@@ -136,7 +147,7 @@ struct RunContext: Sendable {
     /// Ends a scope. Stalls the run if the history has operations in it that the code did not reach.
     func leave(_ scope: Node) throws(RunClosed) {
         try requireOpen(scope)
-        do { try state.core.history.leave(scope) } catch { throw stall(error.description) }
+        do { try state.core.history.leave(scope) } catch { throw stall(error) }
     }
 
     /// Adds the outcome of an operation to the history, and returns the operation that stores it.

@@ -75,7 +75,11 @@ struct RunExecution {
         let (instance, driver) = (host.instance, WorkflowDriver(run, runName: run.state.execution.name))
         run.state.execution.task = Task(executorPreference: host) {
             let result: Result<[UInt8], any Error>
-            do { result = .success(try await instance.run(driver)) } catch { result = .failure(error) }
+            do {
+                let output = try await instance.run(driver)
+                try await driver.audit?.check("(the result of the run)", in: .root) { [output] }
+                result = .success(output)
+            } catch { result = .failure(error) }
             host.onShard { codeReturned(result) }
         }
         host.arm()
@@ -138,28 +142,11 @@ struct RunExecution {
         guard !run.state.core.isClosed else { return }
         if let failure = run.state.core.unwinding { return unwind(because: failure) }
         switch result {
-        case .success(let output):
-            do throws(Divergence) { try run.state.core.history.leaveRun() } catch {
-                return stall(error.description)
-            }
-            guard output.count <= RunRecord.outputBytesMax else {
-                // Stall instead of failing: a failure would compensate finished work, and a fix can be
-                // deployed.
-                return stall(
-                    """
-                    the run's result is \(output.count) bytes, which exceeds the limit of \
-                    \(RunRecord.outputBytesMax)
-                    """)
-            }
-            run.state.core.complete(with: output == Payload.null.bytes ? nil : output, at: run.now)
-            // A finished task keeps its stack for as long as it is referenced.
-            run.state.execution.task = nil
-            run.steps.releaseMemory()
-            recordEnd()
+        case .success(let output): complete(with: output)
         case .failure(let error):
             if error is RunClosed { return }
             do throws(Divergence) { try run.state.core.history.leaveRun() } catch let divergence {
-                return stall("the run threw \(type(of: error)); \(divergence)")
+                return stall("the run threw \(type(of: error)); \(run.explain(divergence))")
             }
             let released = run.messages.releaseAll(error)
             let failure = host.turns.failureRecord(of: error)
@@ -170,6 +157,28 @@ struct RunExecution {
             run.state.core.end(.failed, failure, at: run.now)
             recordEnd(released)
         }
+    }
+
+    /// - Parameter last: the operation that ends the run, if the code has not returned.
+    func complete(with output: [UInt8], at last: WorkflowCore.Node? = nil) {
+        do throws(Divergence) { try run.state.core.history.leaveRun() } catch {
+            return stall(run.explain(error))
+        }
+        guard output.count <= RunRecord.outputBytesMax else {
+            // Stall instead of failing: a failure would compensate finished work, and a fix can be
+            // deployed.
+            return stall(
+                """
+                the run's result is \(output.count) bytes, which exceeds the limit of \
+                \(RunRecord.outputBytesMax)
+                """)
+        }
+        let entry = last.map(run.leftovers.entry(at:))
+        run.state.core.complete(with: output == Payload.null.bytes ? nil : output, at: run.now)
+        // A finished task keeps its stack for as long as it is referenced.
+        if last == nil { run.state.execution.task = nil }
+        run.steps.releaseMemory()
+        recordEnd(RunChange(operations: entry.map { [$0] } ?? []))
     }
 
     /// The result of a replay check: why the code is incompatible with the history, or nil.
@@ -203,11 +212,14 @@ struct RunExecution {
     /// Records that the run has ended permanently (W6), together with its hook and `change`.
     func recordEnd(_ change: RunChange = RunChange()) {
         let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
-        let hook =
+        var hook =
             run.state.core.record.status == .cancelled ? onCancel() : failure.map { onFailure(.run, $0) }
         let ended = run.state.core.record
         // A kind without a workflow completes at once, and its streams stay open.
         if ended.status != .completed || run.state.core.history.entryCount > 0 {
+            if let turn = run.leftovers.handle(runsHook: hook?.destroys != true) {
+                hook = (hook ?? RecordableTurn()).followed(by: turn)
+            }
             host.streams.runEnded(StreamEnd(ended.status), host)
         }
         run.compensations.removeAll()
@@ -255,6 +267,9 @@ struct RunExecution {
     /// - Parameter isQuarantined: the run crashes processes (W13), so only a request wakes its actor.
     func stall(_ reason: String, cause: (any Error)? = nil, isQuarantined: Bool = false) {
         host.settings.replayCheck?(reason)
+        if host.isCodeUnchanged {
+            host.settings.replayAudit?("the run of \(host.address) stalled: \(reason)")
+        }
         run.steps.interrupt()
         run.state.core.stall(reason, isQuarantined: isQuarantined, at: run.now)
         host.logger.error("the run of \(host.address) is stalled: \(reason)")

@@ -19,6 +19,8 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     var traces: TracePart { get }
     var isAwake: Bool { get }
     var isInTurn: Bool { get }
+    /// Whether the running program is known to have recorded the whole history.
+    var isCodeUnchanged: Bool { get }
     /// Whether new attempts must wait, because the partition is being handed over or the node is stopping.
     var holdsSteps: Bool { get }
     /// When the node started, if it was started with `--pause` for this kind.

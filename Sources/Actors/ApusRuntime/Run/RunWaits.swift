@@ -97,7 +97,7 @@ struct RunWaits {
         run.catchUp.continueIfReady()
         let due =
             run.state.catchUp?.deadline ?? min(nextEvent ?? .max, run.host.scheduleTimer?.rawValue ?? .max)
-        return min(due, run.state.core.nextTimeout ?? .max)
+        return min(due, run.state.core.nextTimeout ?? .max, run.attempts.deadline)
     }
 
     func endDue(at time: Timestamp) -> Timestamp? {

@@ -157,11 +157,13 @@ struct ScopeRunner {
         run.publishPosition(at: scope)
     }
 
-    func leaveOut(_ name: String, _ kind: OperationKind, in scope: Node) throws {
+    func leaveOut(_ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool) throws {
         try run.requireOpen(scope)
-        do throws(Divergence) { try run.state.core.history.leaveOut(name, kind, in: scope) } catch {
-            throw run.stall(error.description)
-        }
+        // A run that is rolling back starts no new work.
+        let abandons = abandonsAttempts || run.state.core.unwinding != nil
+        do throws(Divergence) {
+            try run.state.core.history.leaveOut(name, kind, in: scope, abandonsAttempts: abandons)
+        } catch { throw run.stall(error) }
     }
 }
 

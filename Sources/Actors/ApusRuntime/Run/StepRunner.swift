@@ -26,12 +26,18 @@ struct StepRunner {
     func start(_ request: StepRequest, _ continuation: StepContinuation) {
         if run.execution.abandonsCode() { return }
         do {
-            let (node, recorded) = try run.visit(request.name, .step, in: request.scope)
+            let (node, recorded) = try run.visit(name(of: request), .step, in: request.scope)
             start(request, at: node, recorded, continuation)
         } catch {
             run.compensations.register(interrupted: request)
             continuation.resume(throwing: error)
         }
+    }
+
+    /// The name of a step in this run's history.
+    func name(of request: StepRequest) -> String {
+        guard let former = request.formerName else { return request.name }
+        return run.state.core.name(ofStep: request.name, formerly: former, in: request.scope)
     }
 
     /// Continues a step or a compensation from its recorded state.
@@ -50,7 +56,8 @@ struct StepRunner {
         let isHeld = run.host.holdsSteps
         let (ticket, move) = run.state.core.open(
             node, in: request.scope, request.retry, isRollback: request.isRollback,
-            compensatesFailure: request.compensatesFailure, recorded: recorded, isHeld: isHeld,
+            compensatesFailure: request.compensatesFailure, isRenamed: request.formerName != nil,
+            recorded: recorded, isHeld: isHeld,
             needsPermit: run.permits.areNeeded(for: request, isHeld: isHeld), at: run.now)
         let step = open(request, at: node, ticket, continuation)
         if case .step(_, let attempts, _, _) = recorded, attempts > 0 {
@@ -222,8 +229,9 @@ struct StepRunner {
     }
 
     func startTimeout(of step: StepExecution) {
-        guard let timeout = step.request.timeout, isRunning(step, step.attempt) else { return }
-        run.state.core.limitAttempt(step.ticket, to: timeout)
+        guard isRunning(step, step.attempt) else { return }
+        if let timeout = step.request.timeout { run.state.core.limitAttempt(step.ticket, to: timeout) }
+        run.attempts.noteSuspension()
         run.host.arm()
     }
 
@@ -353,6 +361,7 @@ struct StepRunner {
 
     /// Fails the attempts whose timeout has passed.
     func timeOut(at time: Timestamp) {
+        if run.attempts.deadline <= time.rawValue { run.attempts.record() }
         for ticket in run.state.core.overdueSteps(at: time) {
             guard let step = run.state.steps.open[ticket], step.isRunning else { continue }
             abandonAttempt(of: step, "timeout")

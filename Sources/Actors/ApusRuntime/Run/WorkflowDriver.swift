@@ -9,6 +9,7 @@ final class WorkflowDriver: RunDriver {
     typealias Node = WorkflowCore.Node
 
     private let run: RunContext
+    let audit: ReplayAudit?
     let input: [UInt8]?
     let runName: [UInt8]
 
@@ -16,6 +17,7 @@ final class WorkflowDriver: RunDriver {
         self.run = run
         self.runName = runName
         input = run.state.input
+        audit = run.host.settings.replayAudit == nil ? nil : ReplayAudit(run: run)
     }
 
     var address: ActorAddress { run.host.address }
@@ -34,6 +36,7 @@ final class WorkflowDriver: RunDriver {
 
     /// Equivalent to `RunContext.operation`, with fewer closures, because steps are the hot path.
     @concurrent func step(_ request: StepRequest) async throws -> OperationResult {
+        try await audit?.check(request.name, in: request.scope)
         if request.commit != nil, run.outbox.isClosed {
             try await run.outbox.pass(request.name, in: request.scope)
         }
@@ -58,6 +61,7 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
+        if let audit { try await audit.check(request.name, in: request.scope, audit.probe(request)) }
         if run.outbox.isClosed { try await run.outbox.pass(request.name, in: request.scope) }
         return try await run.work(request.name, in: request.scope) {
             try RunTurns(run: self.run).perform(request, $0)
@@ -65,11 +69,13 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func sleep(_ name: String, in scope: Node, until goal: SleepDeadline) async throws {
+        try await audit?.check(name, in: scope)
         try await run.operation { try self.run.waits.sleep(name, in: scope, until: goal, $0) }
     }
 
     @concurrent func next(_ request: NextRequest) async throws -> (node: Node, taken: [TakenMessage]) {
-        try await run.operation { try self.run.messages.next(request, $0) }
+        try await audit?.check(request.name, in: request.scope)
+        return try await run.operation { try self.run.messages.next(request, $0) }
     }
 
     @concurrent func complete(_ message: TakenMessage, node: Node, index: Int, reply: [UInt8]) async throws {
@@ -81,7 +87,8 @@ final class WorkflowDriver: RunDriver {
 
     @concurrent func enterLoop(_ name: String, in scope: Node, state: [UInt8]) async throws -> LoopEntryPoint
     {
-        try await run.immediately { try self.scopes.enterLoop(name, in: scope, state: state) }
+        try await audit?.check(name, in: scope) { () in [state] }
+        return try await run.immediately { try self.scopes.enterLoop(name, in: scope, state: state) }
     }
 
     @concurrent func nextIteration(
@@ -131,11 +138,25 @@ final class WorkflowDriver: RunDriver {
         try await run.immediately { try self.scopes.version(name, in: scope, latest: latest) }
     }
 
-    @concurrent func leaveOut(_ name: String, _ kind: OperationKind, in scope: Node) async throws {
-        try await run.immediately { try self.scopes.leaveOut(name, kind, in: scope) }
+    @concurrent func leaveOut(
+        _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool
+    ) async throws {
+        try await run.immediately {
+            try self.scopes.leaveOut(name, kind, in: scope, abandonsAttempts: abandonsAttempts)
+        }
+    }
+
+    @concurrent func recordedItems(of name: String, in scope: Node) async throws -> FanOutItems? {
+        try await run.immediately { self.run.state.core.history.recordedItems(of: name, in: scope) }
+    }
+
+    @concurrent func endIfQueuesAreEmpty(_ name: String, in scope: Node, output: [UInt8]) async throws {
+        try await audit?.check(name, in: scope) { [output] }
+        try await run.operation { try self.run.leftovers.endIfNone(name, in: scope, output: output, $0) }
     }
 
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult] {
+        try await audit?.check(request.name, in: request.scope)
         let end = try await run.operation { try self.run.forks.start(request, $0) }
         // Compensate the steps that the fork interrupted, because their outcomes will never be known.
         if !end.interrupted.isEmpty {
@@ -146,6 +167,7 @@ final class WorkflowDriver: RunDriver {
 
     @concurrent func send(_ name: String, in scope: Node, _ post: OutgoingPost) async throws {
         try OutboxPart.checkSize(post.body, "the message")
+        try await audit?.check(name, in: scope) { [Array("\"\(post.target)\"".utf8), post.body] }
         try await run.work(name, in: scope) { try RunCalls(run: self.run).send(name, in: scope, post, $0) }
     }
 
@@ -153,6 +175,7 @@ final class WorkflowDriver: RunDriver {
         _ name: String, in scope: Node, _ call: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {
         try OutboxPart.checkSize(call.input, "the input")
+        try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
         return try await RunCalls(run: run).call(name, in: scope, call, within: within)
     }
 
@@ -160,6 +183,7 @@ final class WorkflowDriver: RunDriver {
         _ name: String, in scope: Node, _ call: OutgoingCall, endsWithParent: Bool
     ) async throws {
         try OutboxPart.checkSize(call.input, "the input")
+        try await audit?.check(name, in: scope) { [Array("\"\(call.target)\"".utf8), call.input] }
         try await ChildRuns(run: run).start(name, in: scope, call, endsWithParent: endsWithParent)
     }
 

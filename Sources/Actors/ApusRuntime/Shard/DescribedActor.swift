@@ -46,7 +46,7 @@ enum DescribedActor {
                 id: actor.id, address: actor.address, createdAt: actor.createdAt,
                 state: actor.instance.encodedState, run: actor.run.record.encoded(), input: actor.input,
                 wakeAt: nil)
-            return SavedRun(stored, actor.run.history.entries, shard.store.identity.cluster)
+            return SavedRun(stored, actor.run.entriesIfInterrupted, shard.store.identity.cluster)
         case .stored(let actor, let partition):
             let lineage = try actor.runRecord()?.lineage ?? RunLineage()
             let entries = try shard.store.history(of: actor.id, in: partition.id, lineage)

@@ -35,13 +35,14 @@ extension RunCore {
     /// history entry, if any. See `proceed` for `isHeld` and `needsPermit`.
     package mutating func open(
         _ node: Node, in scope: Node, _ retry: RetryPolicy, isRollback: Bool,
-        compensatesFailure: Bool = false, recorded: HistoryOperation?, isHeld: Bool,
+        compensatesFailure: Bool = false, isRenamed: Bool = false, recorded: HistoryOperation?, isHeld: Bool,
         needsPermit: Bool = false, at time: Timestamp
     ) -> (ticket: Ticket, move: StepDecision?) {
         let ticket = newTicket()
-        let step = StepProgress(
+        var step = StepProgress(
             at: node, in: scope, retry, isRollback: isRollback, compensatesFailure: compensatesFailure,
             recorded: recorded)
+        step.isRenamed = isRenamed
         steps[ticket] = step
         // Fast path for the common case: a new step that can start immediately.
         if !isHeld, !needsPermit, step.attempts == 0, !step.recordsStart, history.crashes(at: scope) == 0 {

@@ -56,6 +56,8 @@ package struct RunCore: ~Copyable, Sendable {
     private var isDue: Bool
     /// Whether the run has crashed the process too often. A request wakes its actor, but a restart does not.
     private var isQuarantined: Bool
+    /// Whether an earlier process may have run ahead of the history, and the code has not waited since.
+    private(set) var followsCrash: Bool = false
     private var lastTicket: Ticket = 0
 
     /// Creates a new run.
@@ -73,6 +75,7 @@ package struct RunCore: ~Copyable, Sendable {
         isQuarantined = record.status == .stalled && wake == .never
         history = record.emptyCore
         history.noteCrashes(self.record.crashWakes)
+        followsCrash = self.record.crashWakes > 0
     }
 
     package mutating func newTicket() -> Ticket {
@@ -146,6 +149,7 @@ package struct RunCore: ~Copyable, Sendable {
         let since = history.passedAt(in: history.branch(of: node))
         waits[ticket] = Wait(goal: goal, node: node, since: since, deadline: deadline)
         history.resetCrashCount(at: node)
+        if followsCrash, steps.isEmpty, isWaiting { followsCrash = false }
         return ticket
     }
 
@@ -216,6 +220,9 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Whether every active branch is suspended in a wait or a running step.
     package var isQuiescent: Bool { waits.count + attempts == activeBranches }
+
+    /// Whether no step is open and all active branches but one are waiting.
+    package var hasOneBusyBranch: Bool { steps.isEmpty && waits.count + 1 == activeBranches }
 
     /// Whether the replay has reached a step or a wait in every active branch.
     var hasReplayedAllBranches: Bool {

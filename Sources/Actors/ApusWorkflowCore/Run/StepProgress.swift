@@ -38,6 +38,8 @@ package struct StepProgress: Hashable, Sendable {
     var hasUnrecordedCrash = false
     /// Whether the next attempt must wait for `RunCore.admit`.
     var needsPermit = false
+    /// Whether the step has a former name, so that the history must show which name an attempt used.
+    var isRenamed: Bool = false
 
     /// Restores the attempt counts from `recorded`, the step's history entry.
     init(
@@ -64,7 +66,7 @@ package struct StepProgress: Hashable, Sendable {
     package var isOnlyAttempt: Bool { retry.retries == 0 }
 
     /// Whether the start of the next attempt must be durable before the effect runs.
-    var recordsStart: Bool { isOnlyAttempt || compensatesFailure && attempts == 0 }
+    var recordsStart: Bool { isOnlyAttempt || (compensatesFailure || isRenamed) && attempts == 0 }
 
     /// Returns the history operation for this step in the given state.
     func operation(_ state: StepState, attempts: UInt64? = nil) -> HistoryOperation {

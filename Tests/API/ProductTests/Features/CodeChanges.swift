@@ -7,7 +7,8 @@ import NIOHTTP1
 struct CodeChanges: Feature {
     /// The difference between the two releases of a courier's workflow.
     enum Change: Codable, CaseIterable {
-        case renamed, renamedSilently, added, addedSilently, removed, retyped, reordered, otherItems, unlimited
+        case renamed, renamedSilently, added, addedSilently, removed, retyped, reordered, otherItems,
+            unlimited
 
         /// Whether the changed code accepts every history of the original code.
         var isSafe: Bool { [.renamed, .added, .reordered, .unlimited].contains(self) }

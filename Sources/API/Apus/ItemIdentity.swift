@@ -1,0 +1,39 @@
+import ApusWorkflowCore
+
+/// Derives the JSON that identifies each item of a `forEach`.
+enum ItemIdentity {
+    private static let depthMax: Int = 16
+
+    /// Identifies new items by their IDs if those are unique, and otherwise by their values.
+    static func record<Item>(_ items: [Item]) -> FanOutItems {
+        let ids: [[UInt8]] = Item.self is any Identifiable.Type ? json(of: items, usesIDs: true) : []
+        let usesIDs = Set(ids).count == items.count
+        return FanOutItems(usesIDs ? ids : json(of: items, usesIDs: false), usesIDs: usesIDs)
+    }
+
+    static func json<Item>(of items: [Item], usesIDs: Bool) -> [[UInt8]] {
+        items.map { item in
+            guard usesIDs, let item = item as? any Identifiable else { return json(of: item, depth: 0) }
+            return json(of: item.id, depth: 0)
+        }
+    }
+
+    /// Encodes a value, using reflection if it is not `Encodable`. Closures, pointers and class instances
+    /// differ between processes, so they all look alike.
+    private static func json(of value: Any, depth: Int) -> [UInt8] {
+        if let value = value as? any Encodable, let json = try? PayloadCoding.encode(value) { return json }
+        if let text = value as? any LosslessStringConvertible { return json(of: text.description, depth: 0) }
+        let mirror = Mirror(reflecting: value)
+        guard depth < depthMax, let style = mirror.displayStyle, style != .class,
+            !(value is ObjectIdentifier || value is any CVarArg)
+        else { return Array("null".utf8) }
+        if style == .enum, mirror.children.isEmpty { return json(of: "\(value)", depth: 0) }
+        let isObject = mirror.children.allSatisfy { $0.label != nil }
+        let parts: [[UInt8]] = mirror.children.map { child in
+            let name: [UInt8] = isObject ? json(of: child.label ?? "", depth: 0) + ":".utf8 : []
+            return name + json(of: child.value, depth: depth + 1)
+        }
+        let brackets = Array((isObject ? "{}" : "[]").utf8)
+        return [brackets[0]] + Array(parts.joined(separator: ",".utf8)) + [brackets[1]]
+    }
+}

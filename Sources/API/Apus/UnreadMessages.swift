@@ -1,0 +1,69 @@
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+
+/// The messages that are still queued when a run ends, including delayed messages.
+public struct UnreadMessages<Definition: DurableActor>: Sendable {
+    /// Whether the run completed. A run that failed or was cancelled may need its messages if it resumes.
+    public let isRunCompleted: Bool
+    fileprivate let messages: [QueuedMessage]
+    fileprivate var taken: Set<UInt64> = []
+
+    /// Removes all messages from a queue, and returns their bodies in the order of arrival.
+    /// - Throws: An error if a message cannot be decoded. The queue is then unchanged.
+    public mutating func take<Body, Reply>(
+        from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
+    ) throws -> [Body] {
+        let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
+        let found = messages.filter { $0.queue == name && !taken.contains($0.number) }
+        let bodies = try found.sorted { $0.number < $1.number }.map {
+            try PayloadCoding.decode(Body.self, from: $0.body)
+        }
+        taken.formUnion(found.map(\.number))
+        return bodies
+    }
+}
+
+package protocol UnreadMessageHook {
+    /// Runs `onUnreadMessages`, and returns the numbers of the messages that it took.
+    func offer(
+        _ messages: [QueuedMessage], status: RunStatus, now: Timestamp
+    ) throws -> (taken: Set<UInt64>, effects: TurnEffects)
+}
+
+extension TypedInstance: UnreadMessageHook {
+    package func offer(
+        _ messages: [QueuedMessage], status: RunStatus, now: Timestamp
+    ) throws -> (taken: Set<UInt64>, effects: TurnEffects) {
+        var unread = UnreadMessages<Definition>(isRunCompleted: status == .completed, messages: messages)
+        let effects = try turn(now: now) { try definition.onUnreadMessages(&$0, &unread) }.effects
+        return (unread.taken, effects)
+    }
+}
+
+extension Workflow {
+    /// Completes the run if no message is queued, and otherwise returns.
+    ///
+    /// The check and the end are atomic, so every acknowledged message reaches the run. Delayed messages
+    /// count, and dead letters do not. Do not call this method inside a branch.
+    ///
+    /// ```swift
+    /// try await workflow.loop("mail") { loop in
+    ///     let mail = try await loop.next("take", from: \.inbox).body
+    ///     try await loop.step("reply") { try await reply(to: mail) }
+    ///     try await loop.endIfQueuesAreEmpty("end")
+    /// }
+    /// ```
+    /// - Throws: An error that stops the code of the completed run. Do not catch it.
+    public mutating func endIfQueuesAreEmpty(_ name: String) async throws where Definition.RunOutput == Void {
+        try await driver.endIfQueuesAreEmpty(name, in: scope, output: Payload.null.bytes)
+    }
+
+    /// Completes the run with a result if no message is queued, and otherwise returns.
+    public mutating func endIfQueuesAreEmpty(
+        _ name: String, returning output: Definition.RunOutput
+    ) async throws where Definition.RunOutput: Encodable {
+        try await driver.endIfQueuesAreEmpty(name, in: scope, output: try PayloadCoding.encode(output))
+    }
+}

@@ -1,0 +1,39 @@
+/// Connects the nodes of a test to its ``ReplayingTrait``.
+enum ReplayFindings {
+    @TaskLocal static var report: (@Sendable (String) -> Void)?
+}
+
+#if canImport(Testing)
+import Testing
+
+/// A trait that replays each workflow after every operation, and records an issue if the replay differs.
+public struct ReplayingTrait: TestTrait, SuiteTrait, TestScoping {
+    /// Applies a suite's trait to each of its tests.
+    public var isRecursive: Bool { true }
+
+    @concurrent public func provideScope(
+        for test: Test, testCase: Test.Case?,
+        performing function: @concurrent @Sendable () async throws -> Void
+    ) async throws {
+        let (findings, sink) = AsyncStream<String>.makeStream(bufferingPolicy: .bufferingOldest(100))
+        try await withThrowingDiscardingTaskGroup { group in
+            // A node's threads do not belong to the test, so they cannot record its issues.
+            group.addTask { for await finding in findings { Issue.record("\(finding)") } }
+            defer { sink.finish() }
+            try await ReplayFindings.$report.withValue({ sink.yield($0) }) { try await function() }
+        }
+    }
+}
+
+extension Trait where Self == ReplayingTrait {
+    /// Replays each workflow after every operation, and names the operation at which `UUID()`, `Date()` or
+    /// the order of a set makes a difference.
+    ///
+    /// Steps still run once. The closure of a turn runs several times, and only one call takes effect.
+    ///
+    /// ```swift
+    /// @Test(.replayingAfterEachOperation) func campaign() async throws { … }
+    /// ```
+    public static var replayingAfterEachOperation: Self { Self() }
+}
+#endif

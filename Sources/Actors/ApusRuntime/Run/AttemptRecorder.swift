@@ -1,0 +1,43 @@
+import ApusBase
+import ApusWorkflowCore
+
+/// Adds slow first attempts to the history, so that changed code finds them after a crash.
+///
+/// Recording every attempt would double the commits of a fast step.
+struct AttemptRecorder {
+    struct State {
+        fileprivate var deadline: UInt64 = .max
+    }
+
+    private static let delay: Duration = .milliseconds(50)
+
+    let run: RunContext
+
+    /// When `record` is next due, in microseconds since 1970.
+    var deadline: UInt64 { run.state.core.steps.isEmpty ? .max : run.state.attempts.deadline }
+
+    /// Call this when an effect does not return at once. The caller arms the timer.
+    func noteSuspension() {
+        guard run.state.core.steps.count == 1 || deadline == .max else { return }
+        run.state.attempts.deadline = (run.now + Self.delay).rawValue
+    }
+
+    func record(olderThan age: Duration = delay) {
+        let (entries, hasMore) = run.state.core.recordAttempts(olderThan: age, at: run.now)
+        run.state.attempts.deadline = hasMore ? (run.now + Self.delay).rawValue : .max
+        if !entries.isEmpty { run.host.record(entries.map(TurnOperation.init)) }
+    }
+}
+
+extension ActorHost {
+    /// Records all running attempts, for tests whose clock does not advance.
+    package func recordRunningAttempts() {
+        for shard in shards {
+            shard.executor.post {
+                for actor in shard.live.values where actor.isAwake && !actor.isInTurn {
+                    actor.run.recordAttempts()
+                }
+            }
+        }
+    }
+}

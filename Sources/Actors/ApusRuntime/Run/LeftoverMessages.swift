@@ -1,0 +1,71 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+import Logging
+
+/// Handles the messages that are still queued when a run ends, or wants to end.
+struct LeftoverMessages {
+    let run: RunContext
+
+    /// The queues that contain messages. Dead-letter queues are excluded, because they need no consumer.
+    private var counts: [(queue: String, count: Int)] {
+        run.host.queues.mailbox.counts.filter { queue, count in
+            count > 0 && !run.host.kind.queues.values.contains { $0.rules.deadLetter == queue }
+        }
+    }
+
+    /// Completes the run unless a message is queued. No message can arrive between the check and the end.
+    func endIfNone(
+        _ name: String, in scope: WorkflowCore.Node, output: [UInt8], _ call: OpenOperation<Void>
+    ) throws {
+        let (node, recorded) = try run.visit(name, .turn, in: scope)
+        guard recorded == nil else { return call.succeed() }
+        guard run.forks.isEmpty else {
+            throw run.stall("\"\(name)\" cannot end the run inside a branch; move it after the join or race")
+        }
+        run.host.queues.expire(in: counts.map(\.queue), run.host)
+        guard counts.isEmpty else { return run.host.record([entry(at: node)], then: call.succeed) }
+        run.execution.complete(with: output, at: node)
+        throw RunClosed()
+    }
+
+    /// Records a check, with whether the queues were empty as its value.
+    func entry(at node: WorkflowCore.Node) -> TurnOperation {
+        run.entry(.turn(.completed(value: Array("\(counts.isEmpty)".utf8))), at: node)
+    }
+
+    /// Offers the messages to `onUnreadMessages`, and logs those that remain.
+    /// - Returns: the hook's turn, which belongs in the record that ends the run.
+    func handle(runsHook: Bool) -> RecordableTurn? {
+        let (host, queues) = (run.host, run.host.queues)
+        guard queues.mailbox.count > 0, !counts.isEmpty else { return nil }
+        defer { report() }
+        guard runsHook, let hooks = host.instance as? any UnreadMessageHook else { return nil }
+        let messages = counts.flatMap { queues.mailbox.messages(in: $0.queue) }
+        var taken: Set<UInt64> = []
+        var turn = host.turns.performHook("onUnreadMessages", in: run.traces.trace(at: .root)) {
+            let result = try hooks.offer(messages, status: run.state.core.record.status, now: run.now)
+            taken = result.taken
+            return result.effects
+        }
+        guard turn != nil else { return nil }
+        queues.remove(numbers: taken)
+        for message in messages where taken.contains(message.number) {
+            turn?.operations +=
+                [.deleteMessage(message.number)] + queues.answer(message.requester, .failure(.runEnded), host)
+        }
+        return turn
+    }
+
+    private func report() {
+        let list = counts.map { "\($0.count) in \"\($0.queue)\"" }.joined(separator: ", ")
+        guard !list.isEmpty else { return }
+        run.host.logger.warning(
+            """
+            the run of \(run.host.address) ended with unread messages (\(list)); handle them in \
+            `onUnreadMessages`, or end the run with `endIfQueuesAreEmpty`
+            """)
+    }
+}

@@ -1,0 +1,94 @@
+import Apus
+import ApusBase
+import ApusWorkflowCore
+
+/// Finds nondeterministic workflows in tests. When the code reaches a new operation, the run replays, and
+/// must reach the same operation with the same arguments.
+struct ReplayAudit {
+    /// Describes the arguments of an operation, or the effects of a turn, as JSON values.
+    typealias Probe = @Sendable () throws -> [[UInt8]]
+
+    final class State {
+        /// The operation at which the previous execution stopped, by scope.
+        fileprivate var expected: [HistoryPath: (name: String, probe: Probe)] = [:]
+        fileprivate var checked: Set<HistoryPath> = []
+        /// Ends the audit, because another replay could stall the run and hang the test.
+        fileprivate var hasFinding: Bool = false
+    }
+
+    /// Rolls back a turn.
+    private struct Discarded: Error {}
+
+    let run: RunContext
+
+    /// - Throws: `RunClosed` to end this execution for the replay.
+    @concurrent func check(
+        _ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe = { [] }
+    ) async throws {
+        try await run.immediately { try compareOrReplay(name, in: scope, probe) }
+    }
+
+    private func compareOrReplay(_ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe) throws
+    {
+        try run.requireOpen(scope)
+        guard !run.state.core.history.isReplayOnly(scope), !run.state.core.history.hasPassed(name, in: scope),
+            run.state.core.history.node(named: name, in: scope) == nil
+        else { return }
+        let state = run.state.audit ?? State()
+        run.state.audit = state
+        let parent = run.state.core.history.path(of: scope)
+        let path = HistoryPath(parent.components + [.name(name)])
+        guard !state.hasFinding, !state.checked.contains(path) else { return }
+        if let first = state.expected.removeValue(forKey: parent) {
+            state.checked.insert(path)
+            let found = first.name == name ? difference(first.probe, probe) : "was \"\(first.name)\""
+            guard let found else { return }
+            state.hasFinding = true
+            run.host.settings.replayAudit?(
+                "\(run.host.address): \"\(path)\" \(found) before a replay; \(Divergence.determinismAdvice)")
+        } else if run.state.core.hasOneBusyBranch {
+            state.expected[parent] = (name, probe)
+            run.execution.replay()
+            throw RunClosed()
+        }
+    }
+
+    /// Compares the values of two executions. A turn may use `UUID()` itself, so a value counts only if each
+    /// execution produces it repeatably.
+    private func difference(_ first: Probe, _ second: Probe) -> String? {
+        // Ignore the order of array elements, because equal sets can encode differently.
+        func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
+            one == other || FanOutItems([one], usesIDs: false).order(of: [other]) != nil
+        }
+        guard let before = try? first(), let after = try? second(),
+            let index = before.indices.first(where: { !same(before[$0], after[$0]) })
+        else { return nil }
+        for _ in 0..<16 {
+            guard let again = try? first(), same(again[index], before[index]) else { return nil }
+        }
+        let start = max(0, zip(before[index], after[index]).prefix { $0 == $1 }.count - 40)
+        let texts = [after, before].map {
+            String(decoding: $0[index].dropFirst(start).prefix(120), as: UTF8.self)
+        }
+        return "has the value \(texts[0]), but had \(texts[1])"
+    }
+
+    /// Returns a probe that performs a turn and discards it.
+    func probe(_ request: TurnRequest) -> Probe {
+        {
+            var values: [[UInt8]]?
+            _ = try? run.host.turns.perform(.turn(request.name)) { () throws -> (Void, TurnEffects?) in
+                let (value, effects) = try request.body(run.now)
+                let bodies: [[UInt8]] = effects.messages.map(\.body) + effects.posts.map(\.body)
+                let list: [UInt8] = Array(
+                    (bodies + effects.broadcasts.map(\.payload)).joined(separator: ",".utf8))
+                values = [
+                    value.bytes, run.host.instance.encodedState, Array("[".utf8) + list + Array("]".utf8),
+                ]
+                throw Discarded()
+            }
+            guard let values else { throw Discarded() }
+            return values
+        }
+    }
+}

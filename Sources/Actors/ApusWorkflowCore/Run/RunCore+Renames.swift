@@ -1,0 +1,24 @@
+import ApusBase
+
+/// Keeps the idempotency key of an attempt when a deploy renames its step.
+extension RunCore {
+    /// Returns the name under which this run performs a renamed step.
+    ///
+    /// The former name applies if the history has it, or if earlier code may have started an attempt without
+    /// a record. Attempts under the new name are always recorded first.
+    package func name(ofStep name: String, formerly: String, in scope: Node) -> String {
+        guard history.node(named: name, in: scope) == nil else { return name }
+        return followsCrash || history.node(named: formerly, in: scope) != nil ? formerly : name
+    }
+
+    /// Records the running attempts that have no entry and started at least `age` ago.
+    /// - Returns: the entries to store, and whether younger attempts remain unrecorded.
+    package mutating func recordAttempts(
+        olderThan age: Duration, at time: Timestamp
+    ) -> (entries: [HistoryEntry], hasMore: Bool) {
+        let unrecorded = steps.filter { $1.phase == .running && history.recorded(at: $1.node) == nil }
+        let due = unrecorded.filter { Timestamp(rawValue: $1.attemptStartedAt) + age <= time }
+        let entries = due.sorted { $0.key < $1.key }.map { note($1.operation(.started), at: $1.node, time) }
+        return (entries, due.count < unrecorded.count)
+    }
+}

@@ -1,0 +1,69 @@
+/// Replay of histories that earlier code recorded.
+extension WorkflowCore {
+    /// Returns whether the run passed this point under older code that had no operation with this name.
+    package func hasPassed(_ name: String, in scope: Node) -> Bool {
+        let item = items[Int(scope.index)]
+        return item.children[.name(name)] == nil
+            && (item.unvisited > 0 || isReplayOnly(scope) || hasEnded(scope))
+    }
+
+    /// Returns whether the history records the end of a scope or of an enclosing scope.
+    private func hasEnded(_ scope: Node) -> Bool {
+        var index = Int(scope.index)
+        while index > 0 {
+            let (item, parent) = (items[index], Int(items[index].parent))
+            switch (item.component, items[parent].entry?.operation) {
+            case (.iteration(let number), .loop(let current, _, let result)?):
+                if number < current || result != nil { return true }
+            case (_, .join?), (_, .race?): return true
+            default: break
+            }
+            if case .attempt = item.entry?.operation { return true }
+            index = parent
+        }
+        return false
+    }
+
+    /// Skips an operation that was removed from the code, if an earlier version recorded it.
+    package mutating func leaveOut(
+        _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool = false
+    ) throws(Divergence) {
+        guard let child = items[Int(scope.index)].children[.name(name)] else { return }
+        guard !items[Int(child)].visited else {
+            throw Divergence(path: path(of: node(child)), reason: .nameReused)
+        }
+        let entry = items[Int(child)].entry
+        let recorded = entry?.operation.kind ?? holder(child)
+        guard recorded == kind || entry == nil && recorded == .join && [.race, .attempt].contains(kind) else {
+            throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
+        }
+        items[Int(scope.index)].unvisited -= 1
+        if let entry { pass(entry, at: child) }
+        markSubtreeVisited(child)
+        if !abandonsAttempts, !hasEnded(scope), let step = interruptedStep(under: child) {
+            removedAttempts[scope] = step
+        }
+    }
+
+    /// Returns a step in a subtree whose interrupted attempt may have had its effect.
+    private func interruptedStep(under index: Int32) -> HistoryPath? {
+        let entry = items[Int(index)].entry
+        guard entry?.operation.isOpen ?? true else { return nil }
+        guard let entry, case .step(let state, _, _, _) = entry.operation else {
+            return items[Int(index)].children.values.sorted().lazy.compactMap(interruptedStep(under:)).first
+        }
+        return state == .started || entry.operation.isOutcomeUnknown ? entry.path : nil
+    }
+
+    /// Rejects new work that directly follows a removed step with an interrupted attempt. That work may be
+    /// the same effect under another idempotency key.
+    mutating func checkSuccessor(
+        _ component: PathComponent, kind: OperationKind, in scope: Node
+    ) throws(Divergence) {
+        guard ![.version, .turn, .checkpoint].contains(kind),
+            let step = removedAttempts.removeValue(forKey: scope), kind != .next, kind != .sleep,
+            items[Int(scope.index)].children[component] == nil
+        else { return }
+        throw Divergence(path: step, reason: .attemptRemoved(successor: "\(component)"))
+    }
+}
