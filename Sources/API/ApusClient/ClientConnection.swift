@@ -94,8 +94,8 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         }
     }
 
-    private static func typed(_ presence: [String: Payload]) -> [String: Definition.ConnectionPresence] {
-        presence.compactMapValues {
+    private static func typed(_ presence: [ExactString: Payload]) -> [String: Definition.ConnectionPresence] {
+        Dictionary(presence.map { ($0.key.text, $0.value) }) { first, _ in first }.compactMapValues {
             try? PayloadCoding.decode(Definition.ConnectionPresence.self, from: $0.bytes)
         }
     }

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusProtocol
 import ApusTransport
 import Synchronization
@@ -19,7 +20,7 @@ final class ConnectionInbox: Sendable {
     }
 
     typealias Values = AsyncThrowingStream<Item, any Error>
-    typealias PresenceUpdates = AsyncThrowingStream<[String: Payload], any Error>
+    typealias PresenceUpdates = AsyncThrowingStream<[ExactString: Payload], any Error>
 
     private struct State {
         var identity = (id: ConnectionID(rawValue: 0), user: "")
@@ -27,9 +28,9 @@ final class ConnectionInbox: Sendable {
         /// The sequences that have values and no reader yet.
         var unclaimed: [Topic: Values] = [:]
         var presenceReaders: [PresenceUpdates.Continuation] = []
-        var presence: [String: Payload] = [:]
+        var presence: [ExactString: Payload] = [:]
         /// The incomplete presence table while a multipart update is arriving.
-        var partial: [String: Payload]?
+        var partial: [ExactString: Payload]?
         var end: (any Error)??
     }
 
@@ -42,7 +43,7 @@ final class ConnectionInbox: Sendable {
     }
 
     var identity: (id: ConnectionID, user: String) { state.withLock { $0.identity } }
-    var presence: [String: Payload] { state.withLock { $0.presence } }
+    var presence: [ExactString: Payload] { state.withLock { $0.presence } }
 
     // MARK: Reading
 
@@ -97,7 +98,7 @@ final class ConnectionInbox: Sendable {
             case "presence":
                 var users = members["reset"] == nil ? state.partial.take() ?? state.presence : [:]
                 let changed = payload("users").bytes
-                for (user, value) in (try? JSONSlice.members(of: changed.span)) ?? [:] {
+                for (user, value) in JSONSlice.orderedMembers(of: changed.span) {
                     users[user] = value.payload(in: changed.span)
                 }
                 for user in members["left"]?.strings(in: bytes.span) ?? [] { users[user] = nil }
@@ -124,7 +125,7 @@ final class ConnectionInbox: Sendable {
         }
     }
 
-    private func publish(presence: [String: Payload], _ state: inout State) {
+    private func publish(presence: [ExactString: Payload], _ state: inout State) {
         (state.presence, state.partial) = (presence, nil)
         state.presenceReaders.removeAll { if case .terminated = $0.yield(presence) { true } else { false } }
         publish(Item(), to: .opened, &state)

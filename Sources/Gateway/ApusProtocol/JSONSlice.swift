@@ -89,6 +89,16 @@ package struct JSONSlice: Hashable, Sendable {
         return found
     }
 
+    /// Returns the members of a valid object, including those whose names are equal as Swift strings.
+    package static func orderedMembers(of bytes: borrowing Span<UInt8>) -> [(name: String, value: JSONSlice)]
+    {
+        var found: [(name: String, value: JSONSlice)] = []
+        _ = try? JSONScanner.members(bytes) { (name, value) throws(JSONError) in
+            if let text = Self.text(of: name, in: bytes) { found.append((text, JSONSlice(place: value))) }
+        }
+        return found
+    }
+
     /// Decodes the contents of a validated string. The range excludes the quotes.
     static func text(of place: Range<Int>, in bytes: borrowing Span<UInt8>) -> String? {
         for index in place where bytes[index] == UInt8(ascii: "\\") { return unescaped(place, in: bytes) }

@@ -151,4 +151,24 @@ struct DeliveryTests {
         periods.cancel(first)
         #expect(periods.next == Timestamp(rawValue: 200))
     }
+
+    @Test("Users, tags and subjects are compared by bytes")
+    func equivalentNames() throws {
+        var room = Room()
+        let names = ["Kate", "\u{212A}ate"]
+        for (index, name) in names.enumerated() {
+            var record = try room.join(names[0], presence: "\(index)")
+            record.tags = [names[0]]
+            try room.turn { try $0.update(record) }
+            (record.user, record.tags) = (name, [name])
+            try room.turn { try $0.update(record) }
+        }
+        let draft = ConnectionDraft(room.table)
+        #expect(names.map { draft.records(in: .user($0)).map(\.ordinal) } == [[1], [2]])
+        #expect(names.map { draft.records(in: .tag($0)).map(\.ordinal) } == [[1], [2]])
+        #expect(names.map(room.table.presence) == [[0x30], [0x31]])
+        #expect(
+            Set(names.map { ConnectionKey(id: ConnectionID(rawValue: 1), number: 1, subject: $0) }).count == 2
+        )
+    }
 }

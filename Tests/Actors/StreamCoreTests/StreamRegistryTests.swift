@@ -23,6 +23,12 @@ import Testing
         #expect(try streams.text() == "1 2")
     }
 
+    @Test("Stream names are compared by bytes")
+    mutating func equivalentNames() throws {
+        try streams.turn(.append(stream("K"), json(1)), .append(stream("\u{212A}"), json(2)))
+        #expect(try streams.registry.streams["K"]?.contents(after: nil, streams.fetch).values == [json(1)])
+    }
+
     @Test("Attempts are marked and ended once")
     mutating func attemptsAreMarkedAndEndedOnce() throws {
         try streams.registry.emit(json(1), to: stream(), by: first)

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 
 /// A selection of an actor's connections, such as the recipients of an event.
@@ -42,7 +43,7 @@ package struct ConnectionDraft: Sendable {
         self.table = table
         (lastEvent, lastPresenceRevision) = (table.lastEvent, table.lastPresenceRevision)
         count = table.open.count
-        senderID = session.flatMap { table.open[$0]?.key.subject == subject ? $0 : nil }
+        senderID = session.flatMap { table.open[$0]?.key.subject?.exact == subject?.exact ? $0 : nil }
     }
 
     // MARK: Reading
@@ -64,8 +65,9 @@ package struct ConnectionDraft: Sendable {
         case .others: return records(Set(table.open.keys).union(edited.keys)) { $0.id != senderID }
         case .sender: return sender.map { [$0] } ?? []
         case .connection(let id): return self[id].map { [$0] } ?? []
-        case .user(let user): return records(table.byUser[user]) { $0.user == user }
-        case .tag(let tag): return records(table.byTag[tag]) { $0.tags.contains(tag) }
+        case .user(let user): return records(table.byUser[user.exact]) { $0.user.exact == user.exact }
+        case .tag(let tag):
+            return records(table.byTag[tag.exact]) { $0.tags.contains { $0.exact == tag.exact } }
         }
     }
 
@@ -116,12 +118,12 @@ package struct ConnectionDraft: Sendable {
             lastPresenceRevision += 1
             record.presenceRevision = lastPresenceRevision
         }
-        guard record != old else { return }
+        let hasNewUser = record.user.exact != old?.user.exact
+        let newTags = Set(record.tags.map(\.exact)).subtracting(old?.tags.map(\.exact) ?? [])
+        guard record != old || hasNewUser || !newTags.isEmpty else { return }
         edited[record.id] = record
-        if record.user != old?.user { regrouped[.user(record.user), default: []].insert(record.id) }
-        for tag in record.tags.subtracting(old?.tags ?? []) {
-            regrouped[.tag(tag), default: []].insert(record.id)
-        }
+        if hasNewUser { regrouped[.user(record.user), default: []].insert(record.id) }
+        for tag in newTags { regrouped[.tag(tag.text), default: []].insert(record.id) }
     }
 
     package mutating func send(

@@ -14,6 +14,10 @@ package struct ConnectionKey: Hashable, Sendable {
     package init(id: ConnectionID, number: UInt64, subject: String? = nil) {
         (self.id, self.number, self.subject) = (id, number, subject)
     }
+
+    package static func == (left: Self, right: Self) -> Bool {
+        left.id == right.id && left.number == right.number && left.subject?.exact == right.subject?.exact
+    }
 }
 
 /// The stored form of a connection.

@@ -47,8 +47,8 @@ package struct ConnectionTable: Sendable {
     package private(set) var lastEvent: UInt64 = 0
     private(set) var lastOrdinal: UInt64 = 0
     private(set) var lastPresenceRevision: UInt64 = 0
-    private(set) var byUser: [String: Set<ConnectionID>] = [:]
-    private(set) var byTag: [String: Set<ConnectionID>] = [:]
+    private(set) var byUser: [ExactString: Set<ConnectionID>] = [:]
+    private(set) var byTag: [ExactString: Set<ConnectionID>] = [:]
     private var eventBytes = 0
 
     package init() {}
@@ -151,12 +151,12 @@ package struct ConnectionTable: Sendable {
         }
         guard record.ending == nil else { return ended.append(record) }
         open[record.id] = record
-        byUser[record.user, default: []].insert(record.id)
-        for tag in record.tags { byTag[tag, default: []].insert(record.id) }
+        byUser[record.user.exact, default: []].insert(record.id)
+        for tag in record.tags { byTag[tag.exact, default: []].insert(record.id) }
     }
 
     private static func remove(
-        _ id: ConnectionID, from name: String, in index: inout [String: Set<ConnectionID>]
+        _ id: ConnectionID, from name: String, in index: inout [ExactString: Set<ConnectionID>]
     ) {
         index[name]?.remove(id)
         if index[name]?.isEmpty == true { index[name] = nil }

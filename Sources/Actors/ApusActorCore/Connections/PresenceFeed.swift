@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import DequeModule
 
@@ -10,8 +11,8 @@ package struct PresenceFeed: Sendable {
     static let valueBytesMax = 128 << 10
     static let retainedBytesMax = 1 << 20
 
-    private var published: [String: [UInt8]] = [:]
-    private var changedUsers: Set<String> = []
+    private var published: [ExactString: [UInt8]] = [:]
+    private var changedUsers: Set<ExactString> = []
     private var batches: Deque<Payload> = []
     private var retainedBytes = 0
     private var cachedSnapshot: [Payload]?
@@ -20,16 +21,18 @@ package struct PresenceFeed: Sendable {
     private(set) var flushCount: UInt64 = 0
 
     package init(_ table: ConnectionTable) {
-        for user in table.byUser.keys { published[user] = table.presence(of: user) }
+        for user in table.byUser.keys { published[user] = table.presence(of: user.text) }
     }
 
     package var hasChanges: Bool { !changedUsers.isEmpty }
 
     /// Notes that a connection is about to be added, updated or ended.
     package mutating func note(_ record: ConnectionRecord, replacing old: ConnectionRecord?) {
-        if record.ending == nil, record.user == old?.user, record.presence == old?.presence { return }
-        if record.presence != nil { changedUsers.insert(record.user) }
-        if let old, old.presence != nil { changedUsers.insert(old.user) }
+        if record.ending == nil, record.user.exact == old?.user.exact, record.presence == old?.presence {
+            return
+        }
+        if record.presence != nil { changedUsers.insert(record.user.exact) }
+        if let old, old.presence != nil { changedUsers.insert(old.user.exact) }
     }
 
     /// Publishes the changes as a batch. Users whose presence is the same as before are omitted.
@@ -37,10 +40,10 @@ package struct PresenceFeed: Sendable {
     package mutating func flush(_ table: ConnectionTable, hasReaders: Bool = true) {
         var changes: [(user: String, value: [UInt8]?)] = []
         for user in exchange(&changedUsers, with: []).sorted() {
-            let value = table.presence(of: user)
+            let value = table.presence(of: user.text)
             guard value != published[user] else { continue }
             published[user] = value
-            changes.append((user, value))
+            changes.append((user.text, value))
         }
         flushCount += 1
         guard !changes.isEmpty else { return }
@@ -62,7 +65,7 @@ package struct PresenceFeed: Sendable {
 
     /// The state after the last batch.
     mutating func snapshot() -> [Payload] {
-        let values = cachedSnapshot ?? Self.encode(published.map { ($0, $1) }, isSnapshot: true)
+        let values = cachedSnapshot ?? Self.encode(published.map { ($0.text, $1) }, isSnapshot: true)
         cachedSnapshot = values
         return values
     }

@@ -31,7 +31,7 @@ package struct StreamRegistry: Sendable {
     }
 
     /// The last offset of each stream that a record changes.
-    package typealias Marks = [String: StreamOffset]
+    package typealias Marks = [ExactString: StreamOffset]
 
     /// The maximum number of streams per actor. Beyond it, a new stream evicts the stream that ended first.
     package static let streamsMax = 256
@@ -42,11 +42,11 @@ package struct StreamRegistry: Sendable {
     /// The maximum length of a failure message, in Unicode scalars.
     private static let messageLengthMax = 1_024
 
-    package private(set) var streams: [String: StreamLog] = [:]
+    package private(set) var streams: [ExactString: StreamLog] = [:]
     /// The attempt IDs of the running attempts, by writer and stream name.
-    private var writers: [Writer: [String: Int]] = [:]
+    private var writers: [Writer: [ExactString: Int]] = [:]
     private var operations: [TurnOperation] = []
-    private var changed: Set<String> = []
+    private var changed: Set<ExactString> = []
 
     package init() {}
 
@@ -78,7 +78,9 @@ package struct StreamRegistry: Sendable {
 
     /// Makes the events up to the marks visible to readers.
     package mutating func committed(_ marks: Marks) {
-        for (name, offset) in marks where isCurrent(offset, in: name) { streams[name]?.committed = offset }
+        for (name, offset) in marks where isCurrent(offset, in: name.text) {
+            streams[name]?.committed = offset
+        }
     }
 
     /// Makes all events visible to readers.
@@ -117,7 +119,7 @@ package struct StreamRegistry: Sendable {
 
     /// Throws the error that `apply` would throw.
     package func check(_ changes: [StreamChange]) throws(ActorError) {
-        var states: [String: StreamHeader.State] = [:]
+        var states: [ExactString: StreamHeader.State] = [:]
         var openCount: Int?
         for change in changes {
             let name = change.settings.name
@@ -175,7 +177,7 @@ package struct StreamRegistry: Sendable {
     /// - Parameter reason: nil if the attempt succeeded.
     package mutating func end(_ writer: Writer, _ reason: StreamAbandonment?) {
         for (name, attempt) in (writers.removeValue(forKey: writer) ?? [:]).sorted(by: { $0.key < $1.key }) {
-            end(attempt, in: name, reason)
+            end(attempt, in: name.text, reason)
         }
     }
 
@@ -190,12 +192,12 @@ package struct StreamRegistry: Sendable {
 
     /// Ends the open streams, because the run has ended or the actor is destroyed.
     package mutating func endAll(_ end: StreamEnd, at now: UInt64) {
-        for name in streams.keys.sorted() { finish(name, end, as: .endedWithRun, at: now) }
+        for name in streams.keys.sorted().map(\.text) { finish(name, end, as: .endedWithRun, at: now) }
     }
 
     /// Ends the open streams, because the run starts over. The next write starts each stream afresh.
     package mutating func restart(at now: UInt64) {
-        for name in streams.keys.sorted() {
+        for name in streams.keys.sorted().map(\.text) {
             finish(name, .cancelled, as: .replaceable, at: now)
             setState(.replaceable, of: name)
         }
@@ -208,13 +210,14 @@ package struct StreamRegistry: Sendable {
             paths.contains(step)
                 || step.indices.contains { step[$0] == "/" && paths.contains(String(step[..<$0])) }
         }
-        var contents: [String: (rewound: [Int], end: StreamEnd?)] = [:]
+        var contents: [ExactString: (rewound: [Int], end: StreamEnd?)] = [:]
         for (name, log) in streams where log.header.state != .replaceable {
             let stored = try log.contents(after: nil, fetch)
             let rewound = stored.attempts.filter { $0.outcome == .completed && isRewound($0.step) }
             contents[name] = (rewound.map(\.id), stored.end)
         }
-        for (name, (rewound, end)) in contents.sorted(by: { $0.key < $1.key }) {
+        for (key, (rewound, end)) in contents.sorted(by: { $0.key < $1.key }) {
+            let name = key.text
             guard let header = streams[name]?.header else { continue }
             let isFinished = header.state == .finished || header.state == .rewound
             if isFinished, rewound.isEmpty {
@@ -235,13 +238,13 @@ package struct StreamRegistry: Sendable {
 
     /// Deletes the events of expired streams. The headers remain, so that readers receive `stream.expired`.
     package mutating func expire(at now: UInt64) {
-        for name in streams.keys.sorted() {
+        for name in streams.keys.sorted().map(\.text) {
             guard let header = streams[name]?.header, let expiry = header.expiry, expiry <= now else {
                 continue
             }
             streams[name]?.header.state = .replaceable
             streams[name]?.deleteEvents(through: header.last, &operations)
-            changed.insert(name)
+            changed.insert(name.exact)
         }
     }
 
@@ -311,11 +314,11 @@ package struct StreamRegistry: Sendable {
         guard evenIfEqual || streams[name]?.header.state != state else { return }
         streams[name]?.header.state = state
         streams[name]?.storeHeader(&operations)
-        changed.insert(name)
+        changed.insert(name.exact)
     }
 
     private mutating func append(_ kind: StreamEntry.Kind, to name: String) {
         streams[name]?.append(kind, to: &operations)
-        changed.insert(name)
+        changed.insert(name.exact)
     }
 }

@@ -1,4 +1,5 @@
 import ApusActorCore
+import ApusBase
 import DequeModule
 
 /// Selects the waiting claims that their limits must confirm, because a forced promotion can lose a request
@@ -15,14 +16,14 @@ struct ClaimAudit {
 
     private var intervalMicros = Self.intervalMicros.lowerBound
     private var pending = Deque<StepClaim>()
-    private var keysWithLosses: Set<String> = []
+    private var keysWithLosses: Set<ExactString> = []
 
     /// The time until the next call of `nextBatch`.
     var delayMicros: UInt64 {
         pending.isEmpty && keysWithLosses.isEmpty ? intervalMicros : Self.batchIntervalMicros
     }
 
-    mutating func noteLoss(at key: String) { keysWithLosses.insert(key) }
+    mutating func noteLoss(at key: String) { keysWithLosses.insert(key.exact) }
 
     mutating func nextBatch(of claims: some Sequence<StepClaim>) -> [StepClaim] {
         if pending.isEmpty { select(from: claims) }
@@ -32,14 +33,14 @@ struct ClaimAudit {
     }
 
     private mutating func select(from claims: some Sequence<StepClaim>) {
-        var oldest: [String: StepClaim] = [:]
+        var oldest: [ExactString: StepClaim] = [:]
         var selected: [StepClaim] = []
         for claim in claims where claim.phase == .waitingForLimit {
             guard let key = claim.record.limit else { continue }
-            if keysWithLosses.contains(key) {
+            if keysWithLosses.contains(key.exact) {
                 selected.append(claim)
-            } else if claim.sequence < oldest[key]?.sequence ?? .max {
-                oldest[key] = claim
+            } else if claim.sequence < oldest[key.exact]?.sequence ?? .max {
+                oldest[key.exact] = claim
             }
         }
         pending = Deque((selected + oldest.values).sorted { $0.sequence < $1.sequence })

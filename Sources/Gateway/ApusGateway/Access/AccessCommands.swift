@@ -52,14 +52,14 @@ extension AccessGate {
             guard (register.table?.found(by: grant.name) ?? []).allSatisfy({ !$0.isGood(at: now) }) else {
                 throw .validation("token \"\(grant.name)\" already exists; revoke it first", field: "name")
             }
-            guard jwtCallers == nil || !grant.name.hasPrefix(Claims.namePrefix) else {
+            guard jwtCallers == nil || !grant.name.utf8.starts(with: Claims.namePrefix.utf8) else {
                 throw .validation(
                     "names that begin with \(Claims.namePrefix) are reserved for JWTs", field: "name")
             }
             try await register.add(grant)
             Self.write(grant, token, to: &text)
-        case .revoke(let name) where jwtCallers != nil && name.hasPrefix(Claims.namePrefix):
-            let subject = String(name.dropFirst(Claims.namePrefix.count))
+        case .revoke(let name) where jwtCallers != nil && name.utf8.starts(with: Claims.namePrefix.utf8):
+            let subject = String(name.unicodeScalars.dropFirst(Claims.namePrefix.count))
             try await register.add(JWTCallers.revocation(of: subject, at: now))
             text.object { text in
                 text.member("message") { $0.string("all JWTs issued until now for \(subject) are revoked") }

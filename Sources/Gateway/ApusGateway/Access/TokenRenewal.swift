@@ -25,22 +25,23 @@ extension AccessGate {
 }
 
 extension Caller {
-    /// The claims that differ in every issued token. The last three are specific to Microsoft Entra.
+    /// The claims that differ in every issued token. `fva` is Clerk's, and the last three are Entra's.
     private static let changingClaims: Set = [
-        "exp", "iat", "nbf", "jti", "nonce", "at_hash", "auth_time", "aio", "rh", "uti",
+        "exp", "iat", "nbf", "jti", "nonce", "at_hash", "c_hash", "auth_time", "fva", "aio", "rh", "uti",
     ]
 
     /// The fields that determine the token's permissions, or `nil` for the operator token.
-    fileprivate var permissions: [[String]]? {
+    fileprivate var permissions: [[ExactString]]? {
         guard let grant else { return nil }
         let json = claims?.json ?? []
         let lasting = ((try? JSONSlice.members(of: json.span)) ?? [:]).filter {
             !Self.changingClaims.contains($0.key)
         }
-        return [
+        let fields: [[String]] = [
             [grant.name, String(grant.scopes.rawValue), "\(claims != nil)"], grant.kinds.sorted(),
             grant.keys.map(\.description).sorted(),
             lasting.map { "\($0.key)\0" + $0.value.payload(in: json.span).text }.sorted(),
         ]
+        return fields.map { $0.map(\.exact) }
     }
 }

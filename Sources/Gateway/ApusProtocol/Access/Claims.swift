@@ -1,3 +1,5 @@
+import ApusBase
+
 /// The claims of the JSON Web Token with which a caller authenticated.
 ///
 /// ```swift
@@ -31,7 +33,7 @@ public struct Claims: Hashable, Sendable {
     package init(subject: String, bytes: [UInt8]) { storage = Storage(subject: subject, json: bytes) }
 
     public static func == (left: Self, right: Self) -> Bool {
-        left.subject == right.subject && left.json == right.json
+        left.subject.exact == right.subject.exact && left.json == right.json
     }
 
     public func hash(into hasher: inout Hasher) { hasher.combine(json) }
