@@ -62,7 +62,7 @@ new: deps ## Create the project NAME=shop beside this clone (options: APUS=URL, 
 	./Scripts/new-project "$$folder" "$$APUS" "$$BRANCH"
 
 deps: ## Install missing C libraries
-	@command -v swift > /dev/null || { echo "Swift 6.2 or newer is required: https://swift.org/install" >&2; exit 1; }
+	@command -v swift > /dev/null || { echo "Swift 6.3 or newer is required: https://swift.org/install" >&2; exit 1; }
 	@./Scripts/install-missing $(DEBIAN_PACKAGES)
 
 help: ## List the goals
@@ -82,7 +82,7 @@ ifdef FILTER
 	@$(MAKE) --no-print-directory build
 	$(TEST) --no-parallel --filter '$(value FILTER)'
 else
-	@./Scripts/install-missing binutils curl python3 python3-venv
+	@./Scripts/install-missing binutils curl nginx-light python3 python3-venv
 	@$(MAKE) --no-print-directory -j 2 lint build
 	./Scripts/run-tests $(TEST_FOLDER)/debug
 endif

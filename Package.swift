@@ -113,8 +113,8 @@ let package = Package(
         .target(
             name: "ApusHTTP",
             dependencies: [
-                "Apus", "ApusBase", "ApusProtocol", "ApusTLS", "ApusTracing", "ApusTransport", deque,
-                httpClient, nioCore, nioHTTP1, nioPosix, nioSSL,
+                "Apus", "ApusBase", "ApusProtocol", "ApusTLS", "ApusTracing", "ApusTransport", "CApusZlib",
+                deque, httpClient, nioCore, nioHTTP1, nioPosix, nioSSL,
             ], path: "Sources/API/ApusHTTP", swiftSettings: settings),
         .target(
             name: "ApusModels", dependencies: ["Apus", "ApusBase", "ApusProtocol"],
@@ -159,6 +159,7 @@ let package = Package(
             name: "CApusOpenSSL", path: "Sources/Base/CApusOpenSSL", pkgConfig: "openssl",
             providers: [.apt(["libssl-dev"]), .brew(["openssl@3"])]),
         .target(name: "CApusSupport", path: "Sources/Base/CApusSupport"),
+        .systemLibrary(name: "CApusZlib", path: "Sources/Base/CApusZlib", providers: [.apt(["zlib1g-dev"])]),
 
         // The actor runtime and the workflow engine
         .target(

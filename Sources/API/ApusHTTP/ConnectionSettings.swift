@@ -2,7 +2,6 @@ import Apus
 import ApusTLS
 import AsyncHTTPClient
 import NIOCore
-import NIOHTTPCompression
 import NIOSSL
 
 #if canImport(FoundationEssentials)
@@ -25,8 +24,6 @@ struct ConnectionSettings: Sendable {
         var configuration = HTTPClient.Configuration(tlsConfiguration: tls)
         configuration.proxy = proxy
         configuration.redirectConfiguration = .disallow
-        // `HTTPCall.answerBytesMax` limits the decompressed size.
-        configuration.decompression = .enabled(limit: .none)
         configuration.timeout.connect = .seconds(10)
         // Many servers close an idle connection after a minute, and some sooner.
         configuration.connectionPool.idleTimeout = .seconds(20)

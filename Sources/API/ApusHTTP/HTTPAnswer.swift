@@ -43,7 +43,7 @@ public struct HTTPAnswer: Sendable {
     /// Decodes the body as JSON. A `Date` can be RFC 3339 text, or a Unix time in seconds or milliseconds.
     /// - Throws: `Unretryable` if decoding fails, because a retry would receive the same response.
     public func json<Value: Decodable>(_ type: Value.Type = Value.self) throws -> Value {
-        do { return try PayloadCoding.decode(type, from: body, using: HTTPDate.jsonDecoder) } catch {
+        do { return try PayloadCoding.decode(type, from: body, using: ForeignJSON.decoder) } catch {
             throw Unretryable("cannot decode the response as \(type): \(error)")
         }
     }

@@ -1,8 +1,10 @@
+import Apus
 import ApusTLS
 import ApusTransport
 import AsyncHTTPClient
 import NIOCore
 import NIOHTTP1
+import NIOHTTP2
 import NIOSSL
 
 #if canImport(Glibc)
@@ -12,13 +14,37 @@ import Darwin
 #endif
 
 /// Interprets an error of async-http-client or of the libraries below it.
-package struct HTTPClientFailure {
+struct HTTPClientFailure {
     private let error: any Error
+    private let wasSent: Bool
 
-    package init(_ error: any Error) { self.error = error }
+    init(_ error: any Error, wasSent: Bool) { (self.error, self.wasSent) = (error, wasSent) }
+
+    /// The error that a step sees.
+    var publicError: any Error {
+        if error is HostnameCheck.Failure { return error }
+        if !wasSent, isInvalidHeader { return Unretryable("a header contains invalid characters") }
+        if isUnprocessed { return HTTPCallError.unreachable("the server accepts no further requests") }
+        // A write that fails on a closed connection is not reported as sent, but part of it may have been.
+        return wasSent || isClosed ? HTTPCallError.brokenOff(reason) : HTTPCallError.unreachable(reason)
+    }
+
+    /// Whether all streams of the pool's HTTP/2 connection stayed in use for the connection timeout.
+    var isPoolBusy: Bool { error as? HTTPClientError == .getConnectionFromPoolTimeout }
+
+    /// Whether the server is reachable but has certainly not processed the request.
+    var isUnprocessed: Bool {
+        switch error {
+        case let error as NIOHTTP2Errors.StreamClosed: error.errorCode == .refusedStream
+        case is NIOHTTP2Errors.CreatedStreamAfterGoaway: true
+        // The library cancels a request that it has assigned to a connection that is closing.
+        case let error as HTTPClientError: !wasSent && (error == .cancelled || isPoolBusy)
+        default: false
+        }
+    }
 
     /// Whether the server closed or reset the connection.
-    package var isClosed: Bool {
+    var isClosed: Bool {
         switch error {
         case let error as HTTPClientError: error == .remoteConnectionClosed || error == .uncleanShutdown
         case let error as IOError: error.errnoCode == ECONNRESET || error.errnoCode == EPIPE
@@ -29,14 +55,17 @@ package struct HTTPClientFailure {
     }
 
     /// Whether a header is invalid. The description of such an error quotes the value, which can be a secret.
-    package var isInvalidHeader: Bool {
+    var isInvalidHeader: Bool {
         let errors: [HTTPClientError] = [.invalidHeaderFieldNames([]), .invalidHeaderFieldValues([])]
         return errors.contains { $0.shortDescription == (error as? HTTPClientError)?.shortDescription }
     }
 
-    package var reason: String {
+    var reason: String {
         guard !isClosed else { return "closed by the peer" }
         if let error = error as? HTTPClientError { return error.shortDescription.lowercased() }
+        if let error = error as? NIOHTTP2Errors.StreamClosed {
+            return "the server reset the HTTP/2 stream with error code \(error.errorCode.networkCode)"
+        }
         if let problem = TLSProblem.describe(error) { return problem }
         if case NIOSSLError.handshakeFailed = error { return "the TLS handshake failed: closed by the peer" }
         return HTTPFailure.reason(error)

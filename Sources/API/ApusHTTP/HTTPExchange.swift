@@ -21,7 +21,7 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
         var buffer: [UInt8] = []
         /// Set once, by the end of the response, a failure, a timeout or cancellation.
         var outcome: Result<Void, any Error>?
-        var wasClosedByServer = false
+        var failure: HTTPClientFailure?
         var readers: [CheckedContinuation<Void, Never>] = []
         /// Completed when the reader has emptied a full buffer.
         var pause: EventLoopPromise<Void>?
@@ -49,8 +49,9 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
         task.futureResult.whenComplete { [self] result in
             let translated = state.withLock { state in
                 result.mapError { error in
-                    state.wasClosedByServer = state.outcome == nil && TransportFailure(error).isClosed
-                    return TransportFailure(error).publicError(wasSent: state.isSent)
+                    let failure = HTTPClientFailure(error, wasSent: state.isSent)
+                    if state.outcome == nil { state.failure = failure }
+                    return failure.publicError
                 }
             }
             finish(translated)
@@ -60,7 +61,8 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
 
     // MARK: Reading
 
-    var wasClosedByServer: Bool { state.withLock { $0.wasClosedByServer } }
+    /// The library's error, unless a timeout or a cancellation ended the exchange.
+    var failure: HTTPClientFailure? { state.withLock { $0.failure } }
 
     func head() async throws -> HTTPResponseHead {
         await wait { $0.head != nil }

@@ -21,13 +21,40 @@ public final class HTTPStream: Sendable {
     public let headers: [(name: String, value: String)]
     private let exchange: HTTPExchange
     private let bytesMax: Int
+    private let decoder: Mutex<ContentDecoder?>
+    /// Whether the response states its length, so that the end of its body cannot be a lost connection.
+    private let hasLength: Bool
     private let isDiscarded = Atomic(false)
 
-    init(_ head: HTTPResponseHead, _ exchange: HTTPExchange, bytesMax: Int) {
+    init(_ head: HTTPResponseHead, _ exchange: HTTPExchange, for call: HTTPCall) {
         status = Int(head.status.code)
-        headers = head.headers.map { ($0.name, $0.value) }
-        self.exchange = exchange
-        self.bytesMax = bytesMax
+        (self.exchange, bytesMax) = (exchange, call.answerBytesMax)
+        var fields = head.headers
+        hasLength = fields.contains(name: "Content-Length") || fields.contains(name: "Transfer-Encoding")
+        // A range of compressed data cannot be decompressed by itself.
+        let hasWholeBody = call.method != "HEAD" && ![204, 206, 304].contains(head.status.code)
+        let coding = fields["Content-Encoding"].joined(separator: ",").lowercased()
+        let decoder = hasWholeBody && !coding.isEmpty ? ContentDecoder(coding: coding) : nil
+        if decoder != nil {
+            for name in ["Content-Encoding", "Content-Length"] { fields.remove(name: name) }
+        }
+        headers = fields.map { ($0.name, $0.value) }
+        self.decoder = Mutex(decoder)
+    }
+
+    /// Returns the next part of the decompressed body, or `nil` at its end.
+    private func read() async throws -> [UInt8]? {
+        guard decoder.withLock({ $0 != nil }) else { return try await exchange.read() }
+        while true {
+            try Task.checkCancellation()
+            if let piece = try decoder.withLock({ try $0?.next() }) { return piece }
+            guard let bytes = try await exchange.read() else { break }
+            decoder.withLock { $0?.append(bytes) }
+        }
+        if decoder.withLock({ $0?.isComplete == true }) { return nil }
+        let problem = "the response's compressed body is incomplete"
+        if hasLength { throw Unretryable(problem) }
+        throw HTTPCallError.brokenOff(problem)
     }
 
     deinit {
@@ -50,7 +77,13 @@ public final class HTTPStream: Sendable {
     /// Reads the rest of the body, up to ``HTTPCall/answerBytesMax``.
     public func collect() async throws -> HTTPAnswer {
         var answer = HTTPAnswer(status: status, headers: headers)
-        for try await chunk in body {
+        while true {
+            let chunk: [UInt8]?
+            // A failure's status decides whether a step retries, even if its body is cut off or damaged.
+            do { chunk = try await read() } catch  where status >= 400 && !(error is CancellationError) {
+                break
+            }
+            guard let chunk else { break }
             answer.body += chunk
             guard answer.body.count <= bytesMax else {
                 throw Unretryable("the response exceeds the limit of \(bytesMax) bytes")
@@ -73,7 +106,7 @@ public final class HTTPStream: Sendable {
         func next(isolation actor: isolated (any Actor)?) async throws -> [UInt8]? {
             // The response must outlive the read, because its release cancels the exchange.
             defer { withExtendedLifetime(stream) {} }
-            return try await stream.exchange.read()
+            return try await stream.read()
         }
     }
 
@@ -86,7 +119,7 @@ public final class HTTPStream: Sendable {
 
         mutating func next(isolation actor: isolated (any Actor)?) async throws -> ServerSentEvent? {
             while parsed.isEmpty {
-                guard let chunk = try await stream.exchange.read() else { return nil }
+                guard let chunk = try await stream.read() else { return nil }
                 do { parsed = try parser.parse(chunk)[...] } catch {
                     throw Unretryable("a server-sent event exceeds the limit of \(stream.bytesMax) bytes")
                 }

@@ -69,6 +69,12 @@ final class HTTPTransport: Sendable {
         if check == .anyHost, clients.withLock({ $0.keys.contains { $0.check == ownPool } }) {
             check = ownPool
         }
+        if address.server.isSecure,
+            proxy != nil && ownPool == .unnecessary || address.server.host.contains("_")
+        {
+            check = .replacing(address.server.host)
+        }
+        var (refusals, busyPools) = (0, 0)
         while true {
             let permit = try await gate(for: address.server).enter(timeout: timeout ?? HTTP.defaultTimeout)
             if deadline == nil { deadline = call.timeout.map { .now() + TimeAmount($0) } }
@@ -76,19 +82,27 @@ final class HTTPTransport: Sendable {
             let exchange = HTTPExchange(permit: permit, span: span)
             exchange.start(
                 request.continuing(span?.trace),
-                on: client(ClientKey(proxy: proxy, check: check, pool: permit.pool)),
+                on: client(ClientKey(proxy: proxy, check: check, pool: permit.pool + busyPools)),
                 deadline: deadline,
                 idleTimeout: call.idleTimeout)
             do {
-                return HTTPStream(try await exchange.head(), exchange, bytesMax: call.answerBytesMax)
+                return HTTPStream(try await exchange.head(), exchange, for: call)
             } catch let failure as HostnameCheck.Failure {
                 guard check == .anyHost, failure.covers(address.server.host) else {
                     throw HTTPCallError.unreachable(TLSProblem.wrongHost)
                 }
                 check = ownPool
+            } catch  where exchange.failure?.isUnprocessed == true && refusals < Self.refusalsMax {
+                // A pool has one HTTP/2 connection, so a server that allows few streams needs more pools.
+                if exchange.failure?.isPoolBusy == true { busyPools += 1 }
+                try await Task.sleep(for: .milliseconds(refusals * refusals))
+                guard deadline.map({ $0 > .now() }) ?? true else { throw error }
+                refusals += 1
             } catch {
                 // A server can close an idle connection at the moment that a request is sent on it.
-                guard resends > 0, permit.mayReuseConnection, exchange.wasClosedByServer else { throw error }
+                guard resends > 0, permit.mayReuseConnection, exchange.failure?.isClosed == true else {
+                    throw error
+                }
                 resends -= 1
             }
         }
@@ -111,7 +125,12 @@ final class HTTPTransport: Sendable {
             // The library's own spans would record URLs, which can contain secrets.
             configuration.tracing.tracer = nil
             configuration.http1_1ConnectionDebugInitializer = { key.check.verify($0) }
-            configuration.http2ConnectionDebugInitializer = { key.check.verify($0) }
+            configuration.http2ConnectionDebugInitializer = { channel in
+                HTTP2Monitor.install(on: channel).flatMap { key.check.verify(channel) }
+            }
+            if case .replacing = key.check {
+                configuration.tlsConfiguration?.certificateVerification = .noHostnameVerification
+            }
             // With several event loops, the body is written after a thread hop. An error response that
             // arrives during the hop, such as an early 401, is then reported as `bodyLengthMismatch`.
             let client = HTTPClient(
@@ -124,6 +143,7 @@ final class HTTPTransport: Sendable {
 
     private static let redirectsMax = 10
     private static let resendsMax = 2
+    private static let refusalsMax: Int = 16
     private static let idleGatesMax = 256
 }
 
@@ -132,7 +152,9 @@ extension HTTPCall {
         guard !method.isEmpty, method.utf8.allSatisfy({ 0x21...0x7E ~= $0 }) else {
             throw Unretryable("\(method.debugDescription) is not a valid HTTP method")
         }
-        var fields: HTTPHeaders = ["User-Agent": "apus"]
+        // Lengths and ranges must refer to the uncompressed content.
+        let codings = method == "HEAD" || self[header: "Range"] != nil ? "identity" : "deflate, gzip"
+        var fields: HTTPHeaders = ["User-Agent": "apus", "Accept-Encoding": codings]
         for (name, value) in headers.sorted(by: { $0.key < $1.key }) {
             fields.replaceOrAdd(name: name, value: value)
         }
@@ -140,8 +162,18 @@ extension HTTPCall {
         do {
             return try HTTPClient.Request(
                 url: address.url, method: HTTPMethod(rawValue: method), headers: fields,
-                body: body.isEmpty ? nil : .byteBuffer(ByteBuffer(bytes: body)))
+                body: body.isEmpty ? nil : Self.upload(ByteBuffer(bytes: body)))
         } catch { throw Unretryable("\"\(redactedURL)\" is not a valid URL") }
+    }
+
+    /// After an early response such as 413, async-http-client closes the connection, and reports the failed
+    /// write before the end of the response. Delaying that error allows the response to complete.
+    private static func upload(_ buffer: ByteBuffer) -> HTTPClient.Body {
+        .stream(contentLength: Int64(buffer.readableBytes)) { writer in
+            writer.write(.byteBuffer(buffer)).flatMapErrorWithEventLoop { error, loop in
+                loop.scheduleTask(in: .milliseconds(100)) { () throws -> Void in throw error }.futureResult
+            }
+        }
     }
 
     /// Returns the call that follows a redirect, or `nil` if the response is final.

@@ -8,8 +8,6 @@ import Synchronization
 
 #if canImport(Glibc)
 import Glibc
-#elseif canImport(Musl)
-import Musl
 #else
 import Darwin
 #endif
@@ -68,6 +66,8 @@ package final class ServerCertificate: ListenerCertificate {
                 certificateChain: certificates.map { .certificate($0) },
                 privateKey: .privateKey(try NIOSSLPrivateKey(file: key, format: .pem)))
             configuration.minimumTLSVersion = .tlsv12
+            // NIOSSL's defaults include CBC, and RSA key exchange, which has no forward secrecy.
+            configuration.cipherSuites = "ECDHE+AESGCM:ECDHE+CHACHA20"
             // A client that never confirms the shutdown must not keep its connection or delay a stop.
             configuration.shutdownTimeout = .milliseconds(250)
             return Loaded(

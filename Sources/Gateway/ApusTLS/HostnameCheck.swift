@@ -10,10 +10,13 @@ import NIOSSL
 /// every certificate that lists an IP address. If such a certificate also lists the host name, the caller
 /// uses a dedicated pool for that host.
 package enum HostnameCheck: Hashable, Sendable {
-    /// For plain HTTP and for URLs with an IP address, which NIOSSL verifies correctly.
+    /// For plain HTTP and for direct connections to an IP address, which NIOSSL verifies correctly.
     case unnecessary
     case anyHost
     case host(String)
+    /// The only check of the host, where NIOSSL's must be disabled. NIOSSL rejects a name with an underscore,
+    /// and compares an IP address with the socket's peer, even if that is a proxy.
+    case replacing(String)
 
     /// The error for a certificate that lists an IP address and could not be matched to the host name.
     package struct Failure: Error {
@@ -39,11 +42,19 @@ package enum HostnameCheck: Hashable, Sendable {
         guard self != .unnecessary else { return channel.eventLoop.makeSucceededVoidFuture() }
         return channel.nioSSL_peerCertificate().flatMapThrowing { certificate in
             let entries = certificate.map { Array($0._subjectAlternativeNames()) } ?? []
-            guard entries.contains(where: { $0.nameType == .ipAddress }) else { return }
+            let addresses = entries.filter { $0.nameType == .ipAddress }.compactMap {
+                try? SocketAddress(packedIPAddress: ByteBuffer(bytes: $0.contents), port: 0)
+            }
             let names = entries.filter { $0.nameType == .dnsName }
             let failure = Failure(
                 names: names.map { String(decoding: $0.contents, as: UTF8.self).lowercased() })
-            if case .host(let host) = self, failure.covers(host) { return }
+            switch self {
+            case .replacing(let host):
+                let address = try? SocketAddress(ipAddress: host, port: 0)
+                if address.map({ addresses.contains($0) }) ?? failure.covers(host) { return }
+            case .host(let host) where failure.covers(host): return
+            default: if addresses.isEmpty { return }
+            }
             // The pool must receive the failure before it sees the connection close.
             channel.eventLoop.scheduleTask(in: .milliseconds(10)) { channel.close(promise: nil) }
             throw failure

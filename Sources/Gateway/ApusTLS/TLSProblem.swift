@@ -4,7 +4,7 @@ import NIOSSL
 package enum TLSProblem {
     package static let untrusted = """
         the server's certificate failed verification: it has expired or its certificate authority is not \
-        trusted
+        trusted; a certificate authority file must include the root certificate
         """
     package static let wrongHost =
         "the server's certificate failed verification: it is not valid for this host"

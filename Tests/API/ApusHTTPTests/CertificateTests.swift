@@ -21,11 +21,25 @@ private final class NoContent: ChannelInboundHandler {
     }
 }
 
+/// Confirms a `CONNECT` request, so that the server behind this handler is also the proxy.
+private final class TunnelEntrance: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+    private var request: String = ""
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard !request.hasSuffix("\r\n\r\n") else { return context.fireChannelRead(data) }
+        request += String(buffer: unwrapInboundIn(data))
+        guard request.hasSuffix("\r\n\r\n") else { return }
+        context.writeAndFlush(NIOAny(ByteBuffer(string: "HTTP/1.1 200 OK\r\n\r\n")), promise: nil)
+    }
+}
+
 @Suite("Server certificates", .timeLimit(.minutes(2)))
 struct CertificateTests {
-    /// Returns whether two requests to `localhost` succeed.
+    /// Returns whether two requests to `localhost`, or through a proxy to `proxiedHost`, succeed.
     private func isAccepted(
-        _ identity: TestCertificate, over protocolName: String, environment: [String: String]
+        _ identity: TestCertificate, over protocolName: String, environment: [String: String],
+        proxiedHost: String? = nil
     ) async throws -> Bool {
         var tls = TLSConfiguration.makeServerConfiguration(
             certificateChain: try NIOSSLCertificate.fromPEMFile(identity.file).map { .certificate($0) },
@@ -35,6 +49,7 @@ struct CertificateTests {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { channel in
                 channel.pipeline.eventLoop.makeCompletedFuture {
+                    if proxiedHost != nil { try channel.pipeline.syncOperations.addHandler(TunnelEntrance()) }
                     try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: context))
                 }.flatMap {
                     channel.configureCommonHTTPServerPipeline { stream in
@@ -46,8 +61,10 @@ struct CertificateTests {
             }
             .bind(host: "127.0.0.1", port: 0).get()
         defer { server.close(promise: nil) }
-        let transport = HTTPTransport(environment: environment)
-        let call = HTTPCall("GET", "https://localhost:\(try #require(server.localAddress?.port))/")
+        let port = try #require(server.localAddress?.port)
+        let transport = HTTPTransport(
+            environment: environment.merging(["HTTPS_PROXY": "127.0.0.1:\(port)"]) { $1 })
+        let call = HTTPCall("GET", "https://\(proxiedHost ?? "localhost"):\(port)/")
         var statuses: [Int] = []
         for _ in 0..<2 {
             do { statuses.append(try await transport.perform(call).status) } catch HTTPCallError.unreachable(
@@ -73,6 +90,25 @@ struct CertificateTests {
             let environment = ["SSL_CERT_FILE": identity.file]
             let result = try await isAccepted(identity, over: protocolName, environment: environment)
             #expect(result == expected, "\(names)")
+        }
+    }
+
+    @Test("Through a proxy, a certificate must name the URL's host", arguments: ["http/1.1", "h2"])
+    func proxies(protocolName: String) async throws {
+        // This form of a loopback address does not bypass the proxy.
+        let address = "[::ffff:7f00:1]"
+        let cases = [
+            (address, "IP:::ffff:7f00:1", true), (address, "IP:127.0.0.1", false),
+            (address, "DNS:a.test", false),
+            ("my_api.test", "DNS:my_api.test", true), ("my_api.test", "DNS:a.test", false),
+        ]
+        for (host, names, expected) in cases {
+            let identity = try TestCertificate(names: names)
+            defer { identity.end() }
+            let result = try await isAccepted(
+                identity, over: protocolName, environment: ["SSL_CERT_FILE": identity.file], proxiedHost: host
+            )
+            #expect(result == expected, "\(host) with \(names)")
         }
     }
 

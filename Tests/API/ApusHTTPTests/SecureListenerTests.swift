@@ -1,11 +1,14 @@
 import ApusGateway
 import ApusNode
+import ApusTLS
+import AsyncHTTPClient
 import CApusOpenSSL
 import FakeActors
 import Foundation
 import Logging
 import NIOCore
 import NIOPosix
+import NIOSSL
 import TestCertificates
 import Testing
 
@@ -54,6 +57,19 @@ struct SecureListenerTests {
         let port = try #require(gateway.securePort)
         #expect(try await isServed(port, trusting: first))
         #expect(try await !isServed(port, trusting: second))
+        for (cipher, expected) in [
+            ("ECDHE-ECDSA-AES128-GCM-SHA256", true), ("ECDHE-ECDSA-AES128-SHA", false),
+        ] {
+            var tls = TLSConfiguration.client(caFile: first.file)
+            (tls.maximumTLSVersion, tls.cipherSuites) = (.tlsv12, cipher)
+            var settings = HTTPClient.Configuration(tlsConfiguration: tls)
+            settings.connectionPool.retryConnectionEstablishment = false
+            let client = HTTPClient(
+                eventLoopGroup: MultiThreadedEventLoopGroup.singleton, configuration: settings)
+            let response = try? await client.get(url: "https://127.0.0.1:\(port)/healthz").get()
+            #expect((response != nil) == expected, "\(cipher)")
+            try await client.shutdown()
+        }
         // A plain-text request fails without affecting other clients.
         await #expect(throws: HTTPCallError.self) {
             _ = try await HTTPTransport(environment: [:]).perform(

@@ -81,6 +81,37 @@ struct TransportTests {
         }
     }
 
+    /// The bodies were compressed with Python's zlib module.
+    @Test(
+        "Every valid compressed body is delivered, and a damaged one is not retried",
+        arguments: [
+            (204, "gzip", "", ""), (200, "gzip", "", ""), (206, "gzip", "YWI=", "ab"),
+            (503, "gzip", "YWI=", ""),
+            (200, "X-Gzip", "H4sIAAAAAAACA0sEAEO+t+gBAAAAH4sIAAAAAAACA0sCAPnvvnEBAAAAAAAA", "ab"),
+            (200, "deflate", "eJxLTAIAASYAxA==", "ab"), (200, "deflate", "S0wCAA==", "ab"),
+            (200, "gzip", "YWI=", nil), (200, "gzip", "H4sIAAAAAAACA0tMAgBtSIOeAg==", nil),
+        ] as [(Int, String, String, String?)])
+    func codings(status: Int, coding: String, base64: String, expected: String?) async throws {
+        let body = Array(try #require(Data(base64Encoded: base64)))
+        try await withServer {
+            try await $1.send(status, headers: ["Content-Encoding": coding], body: body)
+        } _: { server in
+            do {
+                let answer = try await HTTP.send(HTTPCall("POST", server.url))
+                #expect(answer.text == expected)
+            } catch { #expect(error is Unretryable && expected == nil) }
+        }
+        guard status == 200, let expected, let decoder = ContentDecoder(coding: coding.lowercased()) else {
+            return
+        }
+        var output: [UInt8] = []
+        for byte in body {
+            decoder.append([byte])
+            while let piece = try decoder.next() { output += piece }
+        }
+        #expect(output == Array(expected.utf8) && decoder.isComplete)
+    }
+
     @Test("Only a repeatable request is resent when a reused connection ends", arguments: [false, true])
     func staleConnections(isReset: Bool) async throws {
         let used = Mutex<Set<Int>>([])

@@ -1,0 +1,39 @@
+import ApusBase
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// The conventions of JSON that other services write, in responses and in webhook requests.
+package enum ForeignJSON {
+    /// A decoder that reads a date as RFC 3339 text or as a Unix time in seconds or milliseconds.
+    package static let decoder: JSONDecoder = {
+        let decoder = JSONDecoder()
+        decoder.dateDecodingStrategy = .custom { decoder in
+            let container = try decoder.singleValueContainer()
+            let number = try? container.decode(Double.self)
+            let text = try number.map { "\($0)" } ?? container.decode(String.self)
+            guard let date = number.map(date(unixTime:)) ?? SQLDate.date(from: text) else {
+                throw DecodingError.dataCorruptedError(
+                    in: container,
+                    debugDescription: """
+                        "\(text.prefix(40))" is not a valid date; expected a format like \
+                        2026-07-01T09:00:00Z, or a Unix time in seconds or milliseconds
+                        """)
+            }
+            return date
+        }
+        return decoder
+    }()
+
+    private static func date(unixTime number: Double) -> Date? {
+        // As seconds, 1e11 is in the year 5138; as milliseconds, it is in 1973. 31 December 9999 is a common
+        // stand-in for "never".
+        if abs(number) < 1e11 || (253_402_214_400...253_402_300_799).contains(number) {
+            return Date(timeIntervalSince1970: number)
+        }
+        return abs(number) <= 253_402_300_799_999 ? Date(timeIntervalSince1970: number / 1_000) : nil
+    }
+}

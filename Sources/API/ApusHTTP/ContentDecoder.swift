@@ -1,0 +1,77 @@
+import Apus
+import CApusZlib
+
+/// Decompresses a `gzip` or `deflate` body in pieces of bounded size.
+///
+/// The decompression of async-http-client reports an empty body, a second gzip member and raw deflate data
+/// as broken connections, so a step would repeat a request that had succeeded.
+final class ContentDecoder {
+    private static let pieceBytesMax: Int = 64 << 10
+
+    /// zlib requires a stable address.
+    private let stream: UnsafeMutablePointer<z_stream> = .allocate(capacity: 1)
+    private let allowsRaw: Bool
+    private var input: ArraySlice<UInt8> = []
+    private var isInsideMember: Bool = false
+    private var hasEndedMember: Bool = false
+
+    /// Returns `nil` for any other content coding.
+    init?(coding: String) {
+        stream.initialize(to: z_stream())
+        allowsRaw = coding == "deflate"
+        guard allowsRaw || coding == "gzip" || coding == "x-gzip" else { return nil }
+    }
+
+    deinit {
+        inflateEnd(stream)
+        stream.deallocate()
+    }
+
+    /// Whether the body may end after the input so far.
+    var isComplete: Bool { !isInsideMember && (input.isEmpty || hasEndedMember) }
+
+    func append(_ bytes: [UInt8]) { input = (Array(input) + bytes)[...] }
+
+    /// Returns the next piece, or `nil` if it needs more input.
+    func next() throws(Unretryable) -> [UInt8]? {
+        while isInsideMember || startMember() {
+            var status = Z_OK
+            let piece = [UInt8](unsafeUninitializedCapacity: Self.pieceBytesMax) { output, count in
+                input.withUnsafeMutableBufferPointer { [stream] source in
+                    (stream.pointee.next_in, stream.pointee.avail_in) = (
+                        source.baseAddress, uInt(source.count)
+                    )
+                    stream.pointee.next_out = output.baseAddress
+                    stream.pointee.avail_out = uInt(Self.pieceBytesMax)
+                    status = inflate(stream, Z_NO_FLUSH)
+                }
+                count = Self.pieceBytesMax - Int(stream.pointee.avail_out)
+            }
+            input = input.suffix(Int(stream.pointee.avail_in))
+            guard [Z_OK, Z_STREAM_END, Z_BUF_ERROR].contains(status) else {
+                throw Unretryable("the response's body is damaged or does not match its Content-Encoding")
+            }
+            if status == Z_STREAM_END { (isInsideMember, hasEndedMember) = (false, true) }
+            if !piece.isEmpty { return piece }
+            if isInsideMember { break }
+        }
+        return nil
+    }
+
+    /// Selects the format by the first two bytes. Returns `false` if no member starts yet.
+    private func startMember() -> Bool {
+        guard input.count >= 2 else { return false }
+        let header = input.prefix(2).reduce(0) { $0 << 8 | Int($1) }
+        let (isGzip, isZlib) = (header == 0x1F8B, header & 0x0F00 == 0x0800 && header % 31 == 0)
+        guard isGzip || !hasEndedMember else {
+            // Browsers also ignore padding after the compressed data. The header marks the rest as padding.
+            input = input.prefix(2)
+            return false
+        }
+        inflateEnd(stream)
+        // If this fails, so does `inflate`. Adding 32 to the window size accepts both kinds of header.
+        _ = apus_inflate_init(stream, allowsRaw && !isGzip && !isZlib ? -15 : 15 + 32)
+        isInsideMember = true
+        return true
+    }
+}
