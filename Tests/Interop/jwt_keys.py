@@ -5,9 +5,11 @@ import json
 import textwrap
 import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from typing import Any
 
 import jwt
+from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa, x25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
@@ -40,6 +42,12 @@ def pss_pem() -> str:
     """Returns the RSA key with the type that `openssl genpkey -algorithm RSA-PSS` writes."""
     header = bytes.fromhex("30820120 300b06092a864886f70d01010a 0382010f00")
     return pem_of(header + RSA.public_key().public_bytes(Encoding.DER, PublicFormat.PKCS1))
+
+
+def certificate(key: Any) -> str:
+    name, now = x509.Name.from_rfc4514_string("CN=login"), datetime.now(UTC).replace(tzinfo=None)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, now, now)
+    return builder.sign(RSA, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
 def key_set(algorithm: str, key: Any = None, **changes: Any) -> str:
@@ -79,7 +87,13 @@ def usable(algorithm: str) -> Iterator[tuple[str, str, str]]:
     yield "web key", "set", key_set(algorithm)
     yield "web key with alg", "set", key_set(algorithm, alg=algorithm, use="sig", kid="a")
     yield "web key with private members", "set", key_set(algorithm, key)
+    yield "certificate", "pem", certificate(key)
+    chain = ["".join(certificate(key).splitlines()[1:-1])]
+    yield "only x5c", "set", key_set(algorithm, x5c=chain, n=None, e=None, x=None, y=None)
+    if algorithm == "EdDSA":
+        yield "RFC 9864 name", "set", key_set(algorithm, alg="Ed25519")
     if key is RSA:
+        yield "empty members", "set", key_set(algorithm, alg="", use="", crv="", x="")
         yield "PKCS #1", "pem", pem(key, PublicFormat.PKCS1)
         yield "RSA-PSS", "pem", pss_pem()
         yield "text before the key", "pem", "# The login service\n" + pem(key)
@@ -95,6 +109,7 @@ def unusable(algorithm: str) -> Iterator[tuple[str, str, str]]:
         return
     yield "private key", "pem", key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     yield "two keys", "pem", pem(key) * 2
+    yield "encryption key", "set", key_set(algorithm, key_ops=["encrypt"])
     yield "empty block", "pem", pem_of(b"")
     for name, value in {"use": "enc", "alg": "RSA-OAEP", "kty": "oct", "crv": "X25519", "kid": 7}.items():
         yield f"{name} {value}", "set", key_set(algorithm, **{name: value})

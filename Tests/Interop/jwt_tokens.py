@@ -80,10 +80,14 @@ rejected = {
     "misspelt permission": (sign(apus={"key": ["ann"]}), "apus.key"),
     "null keys": (sign(apus={"keys": None}), "apus.keys"),
     "critical extension": (jwt.encode(claims(), SECRET, "HS256", {"crit": ["x"], "x": 1}), "crit"),
-    "too long": (sign(padding="x" * 9000), "longer"),
+    "too long": (sign(padding="x" * 13000), "longer"),
+    "logout token": (jwt.encode(claims(), SECRET, "HS256", {"typ": "logout+jwt"}), "logout+jwt"),
+    "event without a type": (sign(events={"https://login.example/logout": {}}), "event"),
+    "bound to a key": (sign(cnf={"jkt": "a"}), "cnf"),
 }
 special = {
     "next key": sign("ES256", NEXT_KEY, kid="next"),
+    "replaced key": sign("ES256", kid="next"),
     "wildcard subject": sign(sub="*"),
     "no keys": sign(apus={"keys": []}),
     "one action": sign("HS256", SECRET, apus={"may": "call", "keys": "shared", "operations": ["action:who"]}),
@@ -98,6 +102,7 @@ print(
             "secret": SECRET,
             "keySet": json.dumps({"keys": unusable + published}),
             "nextKeySet": json.dumps({"keys": [web_key(NEXT_KEY, "ES256", "next")]}),
+            "replacedKeySet": json.dumps({"keys": [web_key(KEYS["ES256"], "ES256", "next")]}),
             "publicKeys": {algorithm: pem(key) for algorithm, key in KEYS.items()},
             "accepted": accepted,
             "rejected": rejected,

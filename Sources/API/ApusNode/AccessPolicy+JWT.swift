@@ -22,8 +22,8 @@ extension AccessPolicy {
         #if JWT
         var call = HTTPCall("GET", url)
         (call.timeout, call.answerBytesMax) = (.seconds(5), 256 << 10)
-        // A redirect could lead from https to http.
-        call.followsRedirects = false
+        // The client never follows a redirect from https to http.
+        call.followsRedirects = true
         let answer = try await HTTP.send(call)
         guard answer.status == 200 else { throw InvalidJWTIssuer("the response has status \(answer.status)") }
         return answer.body

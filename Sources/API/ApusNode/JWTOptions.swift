@@ -6,11 +6,21 @@ import Foundation
 /// The flags that make a node accept JSON Web Tokens.
 struct JWTOptions: ParsableArguments {
     @Option(
+        help: ArgumentHelp(
+            """
+            Accept JWTs from the OpenID Connect provider with this issuer URL. Repeat for several \
+            providers. Environment: APUS_OIDC_ISSUER (space-separated).
+            """, valueName: "url"))
+    var oidcIssuer: [String] = Self.list("APUS_OIDC_ISSUER")
+
+    @Option(
         name: .customLong("jwks-url"),
         help: ArgumentHelp(
-            "Accept JWTs from the identity provider that publishes this key set. Environment: APUS_JWKS_URL.",
-            valueName: "url"))
-    var jwksURL: String?
+            """
+            Accept JWTs from the identity provider that publishes this key set. Repeat it with \
+            --jwt-issuer for several providers. Environment: APUS_JWKS_URL (space-separated).
+            """, valueName: "url"))
+    var jwksURL: [String] = Self.list("APUS_JWKS_URL")
 
     @Option(
         help: ArgumentHelp(
@@ -31,16 +41,26 @@ struct JWTOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The required `iss` claim. With --jwks-url, it applies only to the provider's tokens. \
-            Environment: APUS_JWT_ISSUER.
+            An accepted `iss` claim. With --jwks-url, it applies only to the provider's tokens. Repeat for \
+            several issuers. Environment: APUS_JWT_ISSUER, or APUS_JWT_ISSUERS (space-separated).
             """, valueName: "issuer"))
-    var jwtIssuer: String?
+    var jwtIssuer: [String] = Self.single("APUS_JWT_ISSUER") + Self.list("APUS_JWT_ISSUERS")
 
     @Option(
         help: ArgumentHelp(
-            "The value that the `aud` claim must contain. Environment: APUS_JWT_AUDIENCE.",
-            valueName: "audience"))
-    var jwtAudience: String?
+            """
+            An accepted audience. Repeat for several audiences. Environment: APUS_JWT_AUDIENCE, or \
+            APUS_JWT_AUDIENCES (space-separated).
+            """, valueName: "audience"))
+    var jwtAudience: [String] = Self.single("APUS_JWT_AUDIENCE") + Self.list("APUS_JWT_AUDIENCES")
+
+    @Option(
+        help: ArgumentHelp(
+            """
+            A claim that can name the audience in addition to `aud`, such as azp or client_id. Environment: \
+            APUS_JWT_AUDIENCE_CLAIM (space-separated).
+            """, valueName: "claim"))
+    var jwtAudienceClaim: [String] = Self.list("APUS_JWT_AUDIENCE_CLAIM")
 
     @Option(
         help: ArgumentHelp(
@@ -77,11 +97,29 @@ struct JWTOptions: ParsableArguments {
         ServeCommand.environment(name)?.split(separator: " ").map(String.init) ?? []
     }
 
+    private static func single(_ name: String) -> [String] {
+        ServeCommand.environment(name).map { [$0] } ?? []
+    }
+
+    /// Pairs key sets with issuers, so that one provider cannot sign in the name of another.
+    private var keySets: [JWTIssuer] {
+        get throws {
+            if jwksURL.count <= 1 || jwtIssuer.count <= 1 {
+                return jwksURL.flatMap { Self.issuers(.jwks(url: $0), named: jwtIssuer) }
+            }
+            guard jwksURL.count == jwtIssuer.count else {
+                throw ValidationError("give one --jwt-issuer for each --jwks-url, in the same order")
+            }
+            return zip(jwksURL, jwtIssuer).map { JWTIssuer(.jwks(url: $0), issuer: $1) }
+        }
+    }
+
+    private static func issuers(_ keys: JWTIssuer.Keys, named names: [String]) -> [JWTIssuer] {
+        names.isEmpty ? [JWTIssuer(keys)] : names.map { JWTIssuer(keys, issuer: $0) }
+    }
+
     var issuers: [JWTIssuer] {
         get throws {
-            let keySet = jwksURL ?? ServeCommand.environment("APUS_JWKS_URL")
-            let jwtIssuer = jwtIssuer ?? ServeCommand.environment("APUS_JWT_ISSUER")
-            let jwtAudience = jwtAudience ?? ServeCommand.environment("APUS_JWT_AUDIENCE")
             var secrets = try jwtSecretFile.map(Self.read)
             if secrets.isEmpty, let secret = ServeCommand.environment("APUS_JWT_SECRET") {
                 secrets = [secret]
@@ -89,19 +127,25 @@ struct JWTOptions: ParsableArguments {
             let own =
                 try secrets.map(JWTIssuer.Keys.secret)
                 + jwtPublicKeyFile.map { .publicKey(pem: try Self.read($0)) }
-            var issuers = own.map { JWTIssuer($0, issuer: keySet == nil ? jwtIssuer : nil) }
-            if let keySet { issuers.append(JWTIssuer(.jwks(url: keySet), issuer: jwtIssuer)) }
-            let hasSettings =
-                (jwtIssuer ?? jwtAudience) != nil || !(jwtAlgorithm + jwtMay + jwtKind + jwtKey).isEmpty
-            guard !issuers.isEmpty || !hasSettings else {
+            var issuers =
+                try own.flatMap { Self.issuers($0, named: jwksURL.isEmpty ? jwtIssuer : []) } + keySets
+            guard !issuers.isEmpty || jwtIssuer.isEmpty || oidcIssuer.isEmpty else {
+                throw ValidationError("--jwt-issuer has no keys; add --jwks-url, or repeat --oidc-issuer")
+            }
+            issuers += oidcIssuer.map { JWTIssuer(oidc: $0, audiences: []) }
+            let settings = [jwtIssuer, jwtAudience, jwtAudienceClaim, jwtAlgorithm, jwtMay, jwtKind, jwtKey]
+            guard !issuers.isEmpty || settings.allSatisfy(\.isEmpty) else {
                 throw ValidationError(
-                    "JWT options need --jwks-url, --jwt-secret-file or --jwt-public-key-file")
+                    "JWT options need --jwks-url, --oidc-issuer, --jwt-secret-file or --jwt-public-key-file")
             }
             let scopes = try scopes
             for index in issuers.indices {
-                (issuers[index].audience, issuers[index].algorithms) = (jwtAudience, Self.split(jwtAlgorithm))
+                (issuers[index].audiences, issuers[index].algorithms) = (
+                    jwtAudience, Self.split(jwtAlgorithm)
+                )
                 (issuers[index].scopes, issuers[index].kinds) = (scopes, Self.split(jwtKind))
                 issuers[index].keyPatterns = jwtKey
+                issuers[index].audienceClaims += Self.split(jwtAudienceClaim)
             }
             return issuers
         }

@@ -45,7 +45,7 @@ package final class VerifyingKey: @unchecked Sendable {
         self.init(raw: DER.sequence(DER.integer(modulus), DER.integer(exponent)), scheme: scheme)
     }
 
-    /// Reads a `SubjectPublicKeyInfo` (RFC 5280), or an RSA key in PKCS #1 form.
+    /// Reads a certificate or a `SubjectPublicKeyInfo` (RFC 5280), or an RSA key in PKCS #1 form.
     ///
     /// The scheme overrides the parameters of an RSA-PSS key.
     package convenience init?(der: [UInt8], scheme: Scheme) {
@@ -93,8 +93,16 @@ package final class VerifyingKey: @unchecked Sendable {
 
     private static func contents(ofKeyInfo der: [UInt8]) -> (type: Int32, raw: [UInt8])? {
         defer { ERR_clear_error() }
+        if let certificate = decode(der, with: { d2i_X509(nil, $0, $1) }) {
+            defer { X509_free(certificate) }
+            return X509_get_X509_PUBKEY(certificate).flatMap(contents(of:))
+        }
         guard let info = decode(der, with: { d2i_X509_PUBKEY(nil, $0, $1) }) else { return nil }
         defer { X509_PUBKEY_free(info) }
+        return contents(of: info)
+    }
+
+    private static func contents(of info: OpaquePointer) -> (type: Int32, raw: [UInt8])? {
         var type: OpaquePointer?
         var start: UnsafePointer<UInt8>?
         var count: Int32 = 0

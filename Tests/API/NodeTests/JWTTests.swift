@@ -39,7 +39,7 @@ private struct Shop: Registry { let cart = Cart() }
 
 /// The output of `jwt_tokens.py`.
 private struct Fixtures: Decodable, Sendable {
-    var secret, keySet, nextKeySet: String
+    var secret, keySet, nextKeySet, replacedKeySet: String
     var publicKeys, accepted, special: [String: String]
     var rejected: [String: [String]]
 
@@ -66,7 +66,7 @@ struct JWTTests {
         _ issuer: JWTIssuer, download: @escaping KeySetDownload = { _ in [] }
     ) async throws -> TrustedIssuers {
         var timing = TrustedIssuers.Timing()
-        timing.spacing = .milliseconds(1)
+        (timing.spacing, timing.recheck) = (.milliseconds(1), .seconds(3_600))
         return try await TrustedIssuers([issuer], timing: timing, logger: logger, download: download)
     }
 
@@ -195,6 +195,9 @@ struct JWTTests {
         published.withLock { $0 = fixtures.nextKeySet }
         #expect(try await status("next key") == 200)
         #expect(try await status("RS256") == 401 && !verifier.trusts(key: old.key))
+        published.withLock { $0 = fixtures.replacedKeySet }
+        #expect(try await status("replaced key") == 200)
+        #expect(!verifier.lacksKey(for: try fixtures.token("next key")), "wrong signatures rarely reload")
     }
 
     @Test("No mutation of a token changes its claims")

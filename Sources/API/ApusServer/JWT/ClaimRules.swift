@@ -3,8 +3,7 @@ import ApusProtocol
 
 /// Checks the claims of a correctly signed token, and derives its permissions.
 struct ClaimRules {
-    /// How far the issuer's clock may be ahead of the node's, in seconds.
-    private static let skew = 60.0
+    private static let skew: Double = VerifiedJWT.clockSkewMax / .seconds(1)
     private static let permissionNames = ["may", "kinds", "keys", "operations"]
 
     let issuer: JWTIssuer
@@ -21,6 +20,7 @@ struct ClaimRules {
 
     func accept(_ claims: JSONObject, signedBy key: UInt64, now: Timestamp) throws(ActorError) -> VerifiedJWT
     {
+        try Self.checkPurpose(of: claims)
         try checkAudience(of: claims)
         let (issuedAt, expiresAt) = try Self.validity(of: claims, now: now)
         guard let subject = claims.string("sub"), 1...VerifiedJWT.subjectBytesMax ~= subject.utf8.count else {
@@ -38,11 +38,27 @@ struct ClaimRules {
             grant: grant, claims: identity, operations: own["operations"].map(Set.init), key: key)
     }
 
+    /// Rejects tokens that do not sign a user in. Not all providers mark them in the header's `typ`.
+    private static func checkPurpose(of claims: JSONObject) throws(ActorError) {
+        // RFC 8417 names events by URIs. Keycloak has its own `typ` claim.
+        let isEvent = claims.object("events")?.names.contains { $0.contains(":") } ?? false
+        guard !isEvent, !["Logout", "Refresh", "Offline"].contains(claims.string("typ") ?? "") else {
+            throw .invalidJWT("is a logout, event or refresh token; use an access token or an ID token")
+        }
+        guard !claims.contains("cnf") else {
+            throw .invalidJWT("is bound to a client's key (cnf), which is not supported; use a bearer token")
+        }
+    }
+
     private func checkAudience(of claims: JSONObject) throws(ActorError) {
-        guard issuer.audience != nil || claims.contains("aud") else { return }
-        let named = claims.strings("aud") ?? []
-        guard issuer.audience.map(named.contains) != true else { return }
-        let found = named.first.map { "is for the audience \"\($0.prefix(100))\"" } ?? "has no \"aud\" claim"
+        guard !issuer.audiences.isEmpty || claims.contains("aud") else { return }
+        let named = issuer.audienceClaims.flatMap { claims.strings($0) ?? [] }
+        guard Set(issuer.audiences.map(\.exact)).isDisjoint(with: named.map(\.exact)) else { return }
+        guard let first = named.first else {
+            let names = issuer.audienceClaims.joined(separator: "\" or \"")
+            throw .invalidJWT("has no \"\(names)\" claim; check the node's --jwt-audience-claim")
+        }
+        let found = "is for the audience \"\(first.prefix(100))\""
         throw .invalidJWT("\(found), which does not match the node's --jwt-audience")
     }
 
@@ -103,16 +119,17 @@ struct ClaimRules {
     }
 
     private func keys(_ own: [String]?, _ claims: JSONObject) throws(ActorError) -> [KeyPattern] {
-        var patterns: [KeyPattern] = []
-        for text in own ?? issuer.keyPatterns {
-            guard let pattern = own == nil ? Self.pattern(text, claim: claims.string) : KeyPattern(text)
-            else {
+        if let own {
+            return try own.map { (text) throws(ActorError) in
+                if let pattern = KeyPattern(text) { return pattern }
                 throw .invalidJWT(
-                    own == nil
-                        ? "lacks a string claim that the node's key pattern \(text) needs"
-                        : "has the invalid key pattern \"\(text.prefix(80))\"; expected one like org-1/*")
+                    "has the invalid key pattern \"\(text.prefix(80))\"; expected one like org-1/*")
             }
-            patterns.append(pattern)
+        }
+        let patterns = issuer.keyPatterns.compactMap { Self.pattern($0, claim: claims.string(atPath:)) }
+        // An empty list would allow all keys.
+        if patterns.isEmpty, let template = issuer.keyPatterns.first {
+            throw .invalidJWT("lacks a string claim that the node's key pattern \(template) needs")
         }
         return patterns
     }

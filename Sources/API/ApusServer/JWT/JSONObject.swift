@@ -22,6 +22,15 @@ struct JSONObject {
     func strings(_ name: String) -> [String]? { members[name]?.strings(in: bytes.span) }
     func object(_ name: String) -> JSONObject? { members[name].flatMap { Self(Array(bytes[$0.place])) } }
 
+    /// A string that is not empty. Some providers write an absent member as an empty string.
+    func text(_ name: String) -> String? { string(name).flatMap { $0.isEmpty ? nil : $0 } }
+
+    /// The string with this name or, if there is none, at a path such as `org.id`.
+    func string(atPath path: String) -> String? {
+        guard !contains(path), let dot = path.firstIndex(of: ".") else { return string(path) }
+        return object(String(path[..<dot]))?.string(atPath: String(path[dot...].dropFirst()))
+    }
+
     func number(_ name: String) -> Double? {
         members[name].flatMap { Double(String(decoding: bytes[$0.place], as: UTF8.self)) }
     }

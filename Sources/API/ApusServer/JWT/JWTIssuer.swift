@@ -14,9 +14,10 @@ public struct JWTIssuer: Sendable {
     public enum Keys: Sendable {
         /// An HMAC secret of at least 32 bytes.
         case secret(String)
-        /// An RSA, ECDSA or Ed25519 public key.
+        /// An RSA, ECDSA or Ed25519 public key, or a certificate that contains one.
         case publicKey(pem: String)
-        /// A JSON Web Key Set, which the node downloads and keeps up to date.
+        /// A JSON Web Key Set, or an OpenID Connect discovery document that names one. The node downloads
+        /// the keys and keeps them up to date.
         case jwks(url: String)
     }
 
@@ -24,8 +25,15 @@ public struct JWTIssuer: Sendable {
     public var keys: Keys
     /// The expected value of the `iss` claim. You must set it if `keys` is a key set.
     public var issuer: String?
-    /// The value that the `aud` claim must contain. You must set it if `keys` is a key set.
-    public var audience: String?
+    /// The accepted audiences, of which a token must name one. You must set one if `keys` is a key set.
+    public var audiences: [String] = []
+    /// The first accepted audience. Setting it replaces all of `audiences`.
+    public var audience: String? {
+        get { audiences.first }
+        set { audiences = newValue.map { [$0] } ?? [] }
+    }
+    /// The claims that can name the audience, such as `client_id` for Cognito or `azp` for Clerk.
+    public var audienceClaims: [String] = ["aud"]
     /// The accepted algorithms. If empty, they are HS256 for a secret, and otherwise RS256, ES256 and EdDSA.
     public var algorithms: [String] = []
     /// The scopes of tokens that have no `apus.may` claim.
@@ -39,7 +47,18 @@ public struct JWTIssuer: Sendable {
 
     /// Creates an issuer whose tokens are verified with `keys`.
     public init(_ keys: Keys, issuer: String? = nil, audience: String? = nil) {
-        (self.keys, self.issuer, self.audience) = (keys, issuer, audience)
+        (self.keys, self.issuer) = (keys, issuer)
+        self.audience = audience
+    }
+
+    /// Creates an OpenID Connect provider, whose keys the node finds through its discovery document.
+    /// - Parameters:
+    ///   - issuer: The provider's URL, exactly as in the `iss` claim of its tokens.
+    ///   - audiences: The accepted audiences.
+    public init(oidc issuer: String, audiences: [String]) {
+        let base = issuer.hasSuffix("/") ? issuer : issuer + "/"
+        self.init(.jwks(url: base + ".well-known/openid-configuration"), issuer: issuer)
+        self.audiences = audiences
     }
 }
 

@@ -9,6 +9,8 @@ final class RemoteKeySet: Sendable {
     private struct Waiter {
         var algorithm: String
         var keyID: String?
+        /// Whether the key ID is known, but its key did not verify the signature.
+        var isRecheck: Bool
         var completion: @Sendable () -> Void
     }
 
@@ -16,6 +18,8 @@ final class RemoteKeySet: Sendable {
         var keys: [SigningKey] = []
         var isReachable = false
         var waiters: [Waiter] = []
+        var nextRecheck: ContinuousClock.Instant = .now
+        var skippedKeys: [String] = []
     }
 
     private static let waitersMax = 20_000
@@ -24,6 +28,7 @@ final class RemoteKeySet: Sendable {
     private let algorithms: [String]
     private let download: KeySetDownload
     private let logger: Logger
+    private let recheckInterval: Duration
     private let state = Mutex(State())
     private let requests: AsyncStream<Void>.Continuation
 
@@ -34,6 +39,7 @@ final class RemoteKeySet: Sendable {
         (self.url, self.algorithms, self.download, self.logger) = (url, algorithms, download, logger)
         let (stream, requests) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
         self.requests = requests
+        recheckInterval = timing.recheck
         requests.yield()
         Task { [weak self] in
             var timer: Task<Void, any Error>?
@@ -56,11 +62,15 @@ final class RemoteKeySet: Sendable {
     var keys: [SigningKey] { state.withLock { $0.keys } }
     /// Whether the last download succeeded.
     var isReachable: Bool { state.withLock { $0.isReachable } }
+    /// Whether a wrong signature may cause a download, in case the provider replaced a key but kept its ID.
+    var mayRecheck: Bool { state.withLock { $0.isReachable && $0.nextRecheck <= .now } }
 
     /// Calls `completion` when the token's key is loaded, or when a download that starts after this call
     /// ends.
     func reload(for token: SignedToken, completion: @escaping @Sendable () -> Void) {
-        let waiter = Waiter(algorithm: token.algorithm, keyID: token.keyID, completion: completion)
+        let isRecheck = keys.contains { $0.matches(algorithm: token.algorithm, keyID: token.keyID) }
+        let waiter = Waiter(
+            algorithm: token.algorithm, keyID: token.keyID, isRecheck: isRecheck, completion: completion)
         let isWaiting = state.withLock { state in
             guard state.waiters.count < Self.waitersMax else { return false }
             state.waiters.append(waiter)
@@ -80,9 +90,14 @@ final class RemoteKeySet: Sendable {
                 let hasKey = state.keys.contains {
                     $0.matches(algorithm: waiter.algorithm, keyID: waiter.keyID)
                 }
-                if index < earlier || hasKey { served.append(waiter) } else { waiting.append(waiter) }
+                if index < earlier || hasKey && !waiter.isRecheck {
+                    served.append(waiter)
+                } else {
+                    waiting.append(waiter)
+                }
             }
             state.waiters = waiting
+            if served.contains(where: \.isRecheck) { state.nextRecheck = .now + recheckInterval }
             return served
         }
         for waiter in served { waiter.completion() }
@@ -91,18 +106,45 @@ final class RemoteKeySet: Sendable {
 
     private func load() async -> [SigningKey]? {
         do {
-            guard let keys = SigningKey.keys(inSet: try await download(url), algorithms: algorithms)
-            else {
-                throw InvalidJWTIssuer("the response is not a JSON object with an array \"keys\"")
+            var skipped: [String] = []
+            let keys = SigningKey.keys(inSet: try await document(), algorithms: algorithms) {
+                skipped.append($0)
             }
+            guard let keys else {
+                throw InvalidJWTIssuer("the response is not a JSON object with \"keys\" or \"jwks_uri\"")
+            }
+            let names = algorithms.joined(separator: ", ")
             if keys.isEmpty {
-                let names = algorithms.joined(separator: ", ")
                 logger.warning("the key set at \(url) has no key for \(names); check --jwt-algorithm")
+            } else if state.withLock({ exchange(&$0.skippedKeys, with: skipped) }) != skipped,
+                !skipped.isEmpty
+            {
+                logger.notice("skipped the keys \(skipped) at \(url), which are not valid for \(names)")
             }
             return keys
         } catch {
             logger.error("cannot load the JWT key set from \(url): \(error)")
             return nil
+        }
+    }
+
+    /// Downloads the key set, either directly or through an OpenID Connect discovery document.
+    private func document() async throws -> [UInt8] {
+        let document = try await download(url)
+        guard let location = JSONObject(document)?.string("jwks_uri") else { return document }
+        try Self.check(url: location, allowsLoopback: !url.lowercased().hasPrefix("https://"))
+        return try await download(location)
+    }
+
+    /// Rejects a URL whose response could be changed on the network.
+    static func check(url: String, allowsLoopback: Bool = true) throws(InvalidJWTIssuer) {
+        let text = url.lowercased()
+        let isLoopback = ["http://127.0.0.1", "http://localhost", "http://[::1]"].contains { prefix in
+            text.hasPrefix(prefix)
+                && text.dropFirst(prefix.count).prefix { $0 != "/" }.allSatisfy { $0 == ":" || $0.isNumber }
+        }
+        guard text.hasPrefix("https://") || isLoopback && allowsLoopback else {
+            throw InvalidJWTIssuer("the key set URL \"\(url)\" must use https, unless its host is localhost")
         }
     }
 }

@@ -24,7 +24,12 @@ struct SignedToken {
             let signature = Self.decoded(parts[2]), let algorithm = header.string("alg")
         else { throw .invalidJWT("is malformed") }
         guard !header.contains("crit") else { throw .invalidJWT("requires an unsupported extension (crit)") }
-        (self.algorithm, keyID) = (algorithm, header.string("kid"))
+        // An issuer signs logout tokens and other notices with the same keys (RFC 8725 section 3.11).
+        let type = (header.text("typ") ?? "jwt").lowercased().trimmingPrefix("application/")
+        guard ["jwt", "at+jwt", "jose", "jws"].contains(type) else {
+            throw .invalidJWT("has the type \"\(type.prefix(40))\"; use an access token or an ID token")
+        }
+        (self.algorithm, keyID) = (SigningKey.canonical(algorithm), header.text("kid"))
         (self.claims, self.signature) = (claims, signature)
         signedBytes = Array(text.utf8[..<parts[1].endIndex])
     }

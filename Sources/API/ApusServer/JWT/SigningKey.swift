@@ -15,8 +15,11 @@ struct SigningKey: Sendable {
     let algorithm: String
     private let isValid: @Sendable (_ signature: [UInt8], _ signedBytes: [UInt8]) -> Bool
 
+    /// Maps `Ed25519`, the name in RFC 9864, to the older name of the same algorithm.
+    static func canonical(_ algorithm: String) -> String { algorithm == "Ed25519" ? "EdDSA" : algorithm }
+
     func matches(algorithm: String, keyID: String?) -> Bool {
-        self.algorithm == algorithm && (id == nil || keyID == nil || id == keyID)
+        self.algorithm == algorithm && (id == nil || keyID == nil || id?.exact == keyID?.exact)
     }
 
     func hasSigned(_ token: SignedToken) -> Bool { isValid(token.signature, token.signedBytes) }
@@ -24,20 +27,35 @@ struct SigningKey: Sendable {
 
 extension SigningKey {
     /// Reads the signature keys of a key set (RFC 7517), and skips those that are unsupported or invalid.
+    /// - Parameter skipped: Receives the ID of each signature key that is skipped.
     /// - Returns: nil if the document is not a key set.
-    static func keys(inSet document: [UInt8], algorithms: [String]) -> [SigningKey]? {
+    static func keys(
+        inSet document: [UInt8], algorithms: [String], skipped: (String) -> Void = { _ in }
+    ) -> [SigningKey]? {
         guard let entries = JSONObject(document)?.objects("keys") else { return nil }
         var keys: [SigningKey] = []
-        for entry in entries where entry.string("use") ?? "sig" == "sig" {
-            let material = ["kid", "n", "e", "x", "y"].map { entry.string($0) ?? "" }.joined(separator: " ")
-            for algorithm in algorithms where entry.string("alg") ?? algorithm == algorithm {
+        for entry in entries where entry.text("use") ?? "sig" == "sig" {
+            let operations = entry.strings("key_ops") ?? []
+            guard operations.isEmpty || operations.contains("verify") || operations.contains("sign") else {
+                continue
+            }
+            let members = ["kid", "n", "e", "x", "y"].map { entry.string($0) ?? "" }
+            let material = members.joined(separator: " ") + (certificate(of: entry) ?? "")
+            let count = keys.count
+            defer { if keys.count == count { skipped(entry.text("kid") ?? "(no ID)") } }
+            for algorithm in algorithms where canonical(entry.text("alg") ?? algorithm) == algorithm {
                 guard var key = SigningKey(.webKey(entry), algorithm: algorithm) else { continue }
-                key.id = entry.string("kid")
+                key.id = entry.text("kid")
                 key.fingerprint = XXH64.hash(Array((algorithm + material).utf8)) | 1
                 keys.append(key)
             }
         }
         return keys
+    }
+
+    /// The base64 certificate of an entry that has no other form of its key.
+    private static func certificate(of entry: JSONObject) -> String? {
+        entry.text("n") == nil && entry.text("x") == nil ? entry.strings("x5c")?.first : nil
     }
 
     enum Source {
@@ -97,8 +115,13 @@ extension SigningKey {
         let textMembers = ["alg", "kid", "crv", "n", "e", "d", "p", "q", "x", "y"]
         let curves: [String?] = [nil, "P-256", "P-384", "P-521", "Ed25519"]
         guard textMembers.allSatisfy({ !entry.contains($0) || entry.string($0) != nil }),
-            curves.contains(entry.string("crv"))
+            curves.contains(entry.text("crv"))
         else { return nil }
+        if let certificate = certificate(of: entry) {
+            return SignedToken.decoded(certificate[...].utf8).flatMap {
+                VerifyingKey(der: $0, scheme: scheme)
+            }
+        }
         switch (entry.string("kty"), scheme) {
         case ("RSA", .rsaPKCS1), ("RSA", .rsaPSS):
             guard let modulus = bytes("n"), let exponent = bytes("e") else { return nil }

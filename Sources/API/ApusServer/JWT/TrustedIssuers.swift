@@ -12,6 +12,8 @@ package struct TrustedIssuers: JWTVerifier {
         package var retry = Duration.seconds(10)
         /// The shortest time between two downloads.
         package var spacing = Duration.seconds(3)
+        /// The shortest time between two downloads that wrong signatures cause.
+        package var recheck: Duration = .seconds(10)
 
         package init() {}
     }
@@ -58,10 +60,14 @@ package struct TrustedIssuers: JWTVerifier {
     package func verify(_ text: String, now: Timestamp) throws(ActorError) -> VerifiedJWT {
         let token = try SignedToken(text)
         var failure: ActorError?
+        var rejection: ActorError?
         for issuer in try candidates(for: token) {
             let keys = issuer.keys(for: token)
             if let key = keys.first(where: { $0.hasSigned(token) }) {
-                return try issuer.rules.accept(token.claims, signedBy: key.fingerprint, now: now)
+                // Another entry can have the same key and another audience.
+                do throws(ActorError) {
+                    return try issuer.rules.accept(token.claims, signedBy: key.fingerprint, now: now)
+                } catch { rejection = rejection ?? error }
             }
             guard keys.isEmpty, let remote = issuer.remote else { continue }
             failure =
@@ -69,7 +75,7 @@ package struct TrustedIssuers: JWTVerifier {
                 ? .invalidJWT("is signed with a key that its issuer does not publish")
                 : ActorError(.nodeUnavailable, "the node cannot load the JWT issuer's keys; see its log")
         }
-        throw failure ?? .invalidJWT("has an invalid signature")
+        throw rejection ?? failure ?? .invalidJWT("has an invalid signature")
     }
 
     package func trusts(key: UInt64) -> Bool {
@@ -78,18 +84,25 @@ package struct TrustedIssuers: JWTVerifier {
     }
 
     package func lacksKey(for token: String) -> Bool {
-        (try? SignedToken(token)).flatMap(keySet(lacking:)) != nil
+        (try? SignedToken(token)).map { !keySets(lacking: $0).isEmpty } ?? false
     }
 
     package func reloadKeys(for token: String, completion: @escaping @Sendable () -> Void) {
-        guard let token = try? SignedToken(token), let keySet = keySet(lacking: token) else {
-            return completion()
+        guard let token = try? SignedToken(token) else { return completion() }
+        let reloadAll = keySets(lacking: token).reduce(completion) { next, keySet in
+            { @Sendable in keySet.reload(for: token, completion: next) }
         }
-        keySet.reload(for: token, completion: completion)
+        reloadAll()
     }
 
-    private func keySet(lacking token: SignedToken) -> RemoteKeySet? {
-        (try? candidates(for: token))?.first { $0.remote != nil && $0.keys(for: token).isEmpty }?.remote
+    /// The key sets whose next download could contain the token's key.
+    private func keySets(lacking token: SignedToken) -> [RemoteKeySet] {
+        let issuers = (try? candidates(for: token)) ?? []
+        let stale = issuers.filter { $0.remote?.mayRecheck == true || $0.keys(for: token).isEmpty }
+        guard !stale.isEmpty,
+            !issuers.contains(where: { $0.keys(for: token).contains { $0.hasSigned(token) } })
+        else { return [] }
+        return stale.compactMap(\.remote)
     }
 
     private func candidates(for token: SignedToken) throws(ActorError) -> [Issuer] {
@@ -99,7 +112,9 @@ package struct TrustedIssuers: JWTVerifier {
                 "uses the algorithm \"\(token.algorithm.prefix(20))\", which is not accepted")
         }
         let name = token.claims.string("iss")
-        let named = usable.filter { $0.rules.issuer.issuer == nil || $0.rules.issuer.issuer == name }
+        let named = usable.filter {
+            $0.rules.issuer.issuer == nil || $0.rules.issuer.issuer?.exact == name?.exact
+        }
         guard !named.isEmpty else {
             let found = name.map { "has the issuer \"\($0.prefix(200))\"" } ?? "has no \"iss\" claim"
             throw .invalidJWT("\(found), which does not match the node's --jwt-issuer")
@@ -114,8 +129,9 @@ package struct TrustedIssuers: JWTVerifier {
         let isSecret = if case .secret = issuer.keys { true } else { false }
         guard !issuer.algorithms.isEmpty else { return isSecret ? ["HS256"] : ["RS256", "ES256", "EdDSA"] }
         let known = SigningKey.secretAlgorithms + SigningKey.publicAlgorithms
-        let wanted = issuer.algorithms.map { $0.lowercased() }
-        for name in issuer.algorithms where !known.contains(where: { $0.lowercased() == name.lowercased() }) {
+        let names = issuer.algorithms.map(SigningKey.canonical)
+        let wanted = names.map { $0.lowercased() }
+        for name in names where !known.contains(where: { $0.lowercased() == name.lowercased() }) {
             throw InvalidJWTIssuer(
                 "unknown JWT algorithm \"\(name)\"; expected one of: \(known.joined(separator: ", "))")
         }
@@ -143,14 +159,7 @@ package struct TrustedIssuers: JWTVerifier {
     }
 
     private static func check(url: String, of issuer: JWTIssuer) throws(InvalidJWTIssuer) {
-        let text = url.lowercased()
-        let isLoopback = ["http://127.0.0.1", "http://localhost", "http://[::1]"].contains { prefix in
-            text.hasPrefix(prefix)
-                && text.dropFirst(prefix.count).prefix { $0 != "/" }.allSatisfy { $0 == ":" || $0.isNumber }
-        }
-        guard text.hasPrefix("https://") || isLoopback else {
-            throw InvalidJWTIssuer("the key set URL \"\(url)\" must use https, unless its host is localhost")
-        }
+        try RemoteKeySet.check(url: url)
         guard issuer.issuer != nil, issuer.audience != nil else {
             throw InvalidJWTIssuer(
                 "a key set needs --jwt-issuer and --jwt-audience, because a provider also signs tokens for "

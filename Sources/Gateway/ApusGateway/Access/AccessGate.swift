@@ -38,7 +38,7 @@ final class AccessGate: Sendable {
 
     /// Whether the credentials contain a JWT whose signing key the node has not loaded.
     func lacksKey(for credentials: ClientAuth) -> Bool {
-        credentials.jwt.flatMap { jwtCallers?.lacksKey(for: $0) } ?? false
+        credentials.jwt.flatMap { jwtCallers?.lacksKey(for: $0, now: now) } ?? false
     }
 
     /// Reloads the keys of a JWT's issuer if the token's key is unknown.
@@ -160,7 +160,7 @@ struct ClientAuth: Sendable {
 
     private var wasAccepted = false
 
-    /// Records that the node has accepted a request with these credentials.
+    /// Records that the node has accepted these credentials.
     mutating func noteAccepted() { wasAccepted = true }
 
     /// Whether the error means that previously accepted credentials are no longer valid.

@@ -41,16 +41,23 @@ final class JWTCallers: Sendable {
         guard entry.token.grant.isGood(at: now) else {
             throw ActorError(.unauthenticated, "the JWT has expired")
         }
-        let revokedAt = table[entry.revocation].flatMap { $0.isGood(at: now) ? $0.createdAt : nil }
-        guard verifier.trusts(key: entry.token.key),
-            revokedAt.map({ $0 < entry.token.grant.createdAt }) ?? true
-        else { throw ActorError(.unauthenticated, "the JWT or its signing key has been revoked") }
+        guard verifier.trusts(key: entry.token.key) else {
+            throw ActorError(.unauthenticated, "the JWT's signing key has been revoked")
+        }
+        // A token that was issued before the revocation has a later `iat` if the issuer's clock is ahead.
+        if let revocation = table[entry.revocation], revocation.isGood(at: now),
+            entry.token.grant.createdAt <= revocation.createdAt + VerifiedJWT.clockSkewMax
+        {
+            throw ActorError(
+                .unauthenticated,
+                "the JWT has been revoked; use a token issued over a minute after the revocation")
+        }
         return Caller(entry.token)
     }
 
     /// Whether the issuer's keys must be reloaded before the token can be verified.
-    func lacksKey(for jwt: PresentedJWT) -> Bool {
-        jwt.state.withLock { $0.outcome == nil && !$0.hasReloadedKeys } && cached(jwt) == nil
+    func lacksKey(for jwt: PresentedJWT, now: Timestamp) -> Bool {
+        jwt.state.withLock { !$0.hasReloadedKeys } && (try? verify(jwt, now: now)) == nil
             && verifier.lacksKey(for: jwt.text)
     }
 
@@ -100,7 +107,7 @@ final class JWTCallers: Sendable {
         while name.utf8.count > AccessGrant.nameBytesMax { name.removeLast() }
         return AccessGrant(
             digest: revocationDigest(of: subject), name: name, scopes: [], createdAt: now,
-            expiresAt: now + VerifiedJWT.lifetimeMax)
+            expiresAt: now + (VerifiedJWT.lifetimeMax + VerifiedJWT.clockSkewMax))
     }
 
     /// Inverts the subject's hash, so that no client can construct a token with this digest.

@@ -2,7 +2,10 @@
 package struct VerifiedJWT: Sendable {
     /// The maximum remaining lifetime of an accepted token. A revocation is stored for this long.
     package static let lifetimeMax = Duration.seconds(31 * 86_400)
-    package static let bytesMax = 8 << 10
+    /// How far an issuer's clock may be ahead of the node's.
+    package static let clockSkewMax: Duration = .seconds(60)
+    /// Large enough for the 200 group IDs that Microsoft Entra puts into a token.
+    package static let bytesMax: Int = 16 << 10
     package static let subjectBytesMax = 255
 
     /// The permissions. `createdAt` is the `iat` claim, or zero if the token has none.
