@@ -22,6 +22,8 @@ package struct HostSettings: Sendable {
     package var waitingStepsMax = 1_000_000
     /// The process's memory limit; nil for none. New actors are rejected above 90% of it. See `fit`.
     package var memoryBytesMax: Int?
+    /// Whether `memoryBytesMax` is the container's limit, which can change while the node runs.
+    package var followsMemoryLimit: Bool = false
     /// The source of memory measurements, which tests replace.
     package var memory = ProcessMemory()
     /// Overrides every kind's idle time before hibernation.

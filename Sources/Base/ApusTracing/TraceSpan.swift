@@ -13,6 +13,8 @@ package final class TraceSpan: Sendable {
     /// The trace context to propagate to child operations.
     package let trace: TraceContext?
     private let recording: (tracer: any Tracer, span: any Tracing.Span)?
+    /// The parent context of spans that start below this span.
+    private let context: ServiceContext
     private let hasEnded = Atomic(false)
 
     /// The tracer of the current task or of the process, or `nil` if none is installed.
@@ -54,14 +56,20 @@ package final class TraceSpan: Sendable {
         return TraceSpan(span, of: tracer, parent: current?.trace, attributes)
     }
 
-    private init(passingOn parent: TraceContext) { (trace, recording) = (parent, nil) }
+    private init(passingOn parent: TraceContext) { (trace, recording, context) = (parent, nil, .topLevel) }
 
     private init(
         _ span: any Tracing.Span, of tracer: any Tracer, parent: TraceContext?,
         _ attributes: (inout SpanAttributes) -> Void
     ) {
         recording = (tracer, span)
-        trace = tracer.trace(of: span.context) ?? parent
+        if !span.isRecording, span.context.isEmpty {
+            // swift-otel up to 1.5.0 gives a dropped span no context, so each child would start a new trace.
+            trace = parent ?? TraceContext(unsampled: .random(in: 0 ... .max), .random(in: 0 ... .max))
+            context = tracer.context(of: trace)
+        } else {
+            (trace, context) = (tracer.trace(of: span.context) ?? parent, span.context)
+        }
         annotate(attributes)
     }
 
@@ -129,18 +137,18 @@ extension TraceSpan? {
 extension TraceSpan {
     fileprivate func bindInTurn<Value>(_ body: () throws -> Value) throws -> Value {
         try Self.$current.withValue(self) {
-            guard let (tracer, span) = recording else { return try body() }
+            guard let tracer = recording?.tracer else { return try body() }
             return try withTracer(tracer) {
-                try ServiceContext.$current.withValue(span.context, operation: body)
+                try ServiceContext.$current.withValue(context, operation: body)
             }
         }
     }
 
     fileprivate func bind<Value>(_ body: () async throws -> Value) async throws -> Value {
         try await Self.$current.withValue(self) {
-            guard let (tracer, span) = recording else { return try await body() }
+            guard let tracer = recording?.tracer else { return try await body() }
             return try await withTracer(tracer) {
-                try await ServiceContext.$current.withValue(span.context) { try await body() }
+                try await ServiceContext.$current.withValue(context) { try await body() }
             }
         }
     }

@@ -103,6 +103,8 @@ struct ZoneTests {
         let database = ZoneDatabase(directories: [root.appending(path: "zones").path])
         func hours() -> Int? { database.rules(for: "test/TOWN").map { $0.offset(at: 1_000) / 3600 } }
         #expect(hours() == 2)
+        try Data("# links\nL Test/Town Old/Name\n".utf8).write(to: root.appending(path: "zones/tzdata.zi"))
+        #expect(database.rules(for: "old/name")?.offset(at: 1_000) == 7_200)
         for name in ["../Outside", "Test", "Test/Town/", "/Test/Town", "localtime", ""] {
             #expect(!(database.rules(for: name) is ZoneFile), "\(name)")
         }

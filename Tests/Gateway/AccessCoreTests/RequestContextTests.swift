@@ -10,6 +10,7 @@ import Testing
         let trace = try #require(TraceContext(traceparent: "00-\(Self.ids)-01", tracestate: "a=1,b=2"))
         #expect(trace.traceparent == "00-\(Self.ids)-01" && trace.isSampled)
         #expect(trace.parentID == "00f067aa0ba902b7" && trace.tracestate == "a=1,b=2")
+        #expect(TraceContext(traceparent: "01-\(Self.ids)-ff")?.traceparent == "00-\(Self.ids)-03")
         #expect(TraceContext(traceparent: "cc-\(Self.ids)-00-future")?.traceparent == "00-\(Self.ids)-00")
     }
 
@@ -30,6 +31,7 @@ import Testing
         }
         #expect(state("a=1,b=" + String(repeating: "x", count: 600)) == "a=1")
         #expect(state("a=1\r\nCookie: x") == nil)
+        #expect(state("a=1,broken,B=2,c=,d=4") == "a=1,d=4")
     }
 
     @Test("The encoding matches the golden bytes")
@@ -38,9 +40,9 @@ import Testing
         let parent = "00-00000000000000010000000000000002-0000000000000003-01"
         let context = RequestContext(
             name: "a", scopes: .call, connection: ConnectionID(rawValue: 9),
-            trace: TraceContext(traceparent: parent, tracestate: "s"))
+            trace: TraceContext(traceparent: parent, tracestate: "s=1"))
         let numbers: [UInt8] = [9, 1, 2, 3].flatMap { (low: UInt8) -> [UInt8] in [low, 0, 0, 0, 0, 0, 0, 0] }
-        let bytes: [UInt8] = [[7, 2, 1, 97], numbers, [1, 1, 115]].flatMap { $0 }
+        let bytes: [UInt8] = [[7, 2, 1, 97], numbers, [1, 3, 115, 61, 49]].flatMap { $0 }
         #expect(context.encoded() == bytes)
         #expect(try RequestContext.decode(bytes) == context)
         for end in bytes.indices {

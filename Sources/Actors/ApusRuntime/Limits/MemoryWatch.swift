@@ -5,16 +5,20 @@ import Logging
 /// new actors, and do not increase the number of running steps.
 enum MemoryWatch {
     private static let interval = Duration.milliseconds(250)
+    /// The number of intervals between two readings of the container's limit.
+    private static let roundsPerLimit: Int = 4
     /// The maximum number of eviction jobs per shard and interval. Each job hibernates up to two actors.
     private static let evictionJobsMax = 1_024
 
     /// Starts the monitoring task; returns nil if there is no memory limit.
     static func start(_ shards: [Shard], _ settings: HostSettings, _ logger: Logger) -> Task<Void, any Error>?
     {
-        guard let limit = settings.memoryBytesMax else { return nil }
+        guard let initialLimit = settings.memoryBytesMax else { return nil }
         return Task {
-            var wasShort = false
+            var (wasShort, limit, round) = (false, initialLimit, 0)
             while let resident = settings.memory.resident {
+                if settings.followsMemoryLimit, round % roundsPerLimit == 0 { limit = settings.memory.limit }
+                round += 1
                 // The gap between the two thresholds prevents flapping.
                 let isShort = resident > limit / 100 * (wasShort ? 85 : 90)
                 if isShort != wasShort {

@@ -25,6 +25,8 @@ package struct ProcessMemory: Sendable {
                 paths.append(directory + (fields[1].isEmpty ? "/memory.max" : "/memory.limit_in_bytes"))
             }
         }
+        // Above `memory.high`, which systemd's `MemoryHigh` sets, the kernel throttles the process.
+        paths += paths.filter { $0.hasSuffix(".max") }.map { String($0.dropLast(3)) + "high" }
         let limits = paths.compactMap { read($0).flatMap { Int($0.filter { !$0.isWhitespace }) } }
         return limits.reduce(Int(clamping: ProcessInfo.processInfo.physicalMemory), min)
     }

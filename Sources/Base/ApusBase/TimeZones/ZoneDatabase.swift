@@ -67,6 +67,25 @@ package final class ZoneDatabase: Sendable {
     }
 
     private static func file(for name: String, in directories: [String]) -> ZoneFile? {
+        ownFile(for: name, in: directories)
+            ?? linkTarget(of: name, in: directories).flatMap { ownFile(for: $0, in: directories) }
+    }
+
+    /// Resolves a former name such as `Canada/Pacific`. Some systems have the files of such names only in the
+    /// package `tzdata-legacy`, but always list them in `tzdata.zi` as `L TARGET NAME`.
+    private static func linkTarget(of name: String, in directories: [String]) -> String? {
+        let name = name.lowercased()
+        for directory in directories {
+            guard let data = FileManager.default.contents(atPath: directory + "/tzdata.zi") else { continue }
+            for line in Array(data).split(separator: 0x0A) where line.first == UInt8(ascii: "L") {
+                let words = String(decoding: line, as: UTF8.self).split(separator: " ")
+                if words.count == 3, words[2].lowercased() == name { return String(words[1]) }
+            }
+        }
+        return nil
+    }
+
+    private static func ownFile(for name: String, in directories: [String]) -> ZoneFile? {
         let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         // Without dots and empty parts, a name cannot refer to a path outside the directory.
         let isPlain = parts.allSatisfy { part in

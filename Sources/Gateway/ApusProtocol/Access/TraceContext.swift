@@ -34,8 +34,14 @@ public struct TraceContext: Hashable, Sendable {
             let high = Self.number(text[3..<19]), let low = Self.number(text[19..<35]), high | low != 0,
             let parent = Self.number(text[36..<52]), parent != 0, let flags = Self.number(text[53..<55])
         else { return nil }
-        (traceHigh, traceLow, self.parent, self.flags) = (high, low, parent, UInt8(flags))
-        self.tracestate = tracestate.flatMap(Self.boundedState)
+        // Only the flags "sampled" and "random" are defined. The others must not be passed on.
+        (traceHigh, traceLow, self.parent, self.flags) = (high, low, parent, UInt8(flags & 3))
+        self.tracestate = tracestate.flatMap(Self.boundedState).flatMap(Self.validEntries)
+    }
+
+    /// Creates the root of a trace that is not sampled.
+    package init(unsampled high: UInt64, _ low: UInt64) {
+        (traceHigh, traceLow, parent, flags) = (high, low | 1, low | 1, 0)
     }
 
     /// Parses hexadecimal digits, which the standard requires to be lowercase.
@@ -58,6 +64,17 @@ public struct TraceContext: Hashable, Sendable {
         if bytes.count > stateBytesMax { bytes = bytes[..<(bytes.lastIndex(of: UInt8(ascii: ",")) ?? 0)] }
         guard !bytes.isEmpty, bytes.allSatisfy({ 0x20...0x7E ~= $0 || $0 == 0x09 }) else { return nil }
         return String(decoding: bytes, as: UTF8.self)
+    }
+
+    /// Keeps the first 32 well-formed `key=value` entries.
+    private static func validEntries(of state: String) -> String? {
+        let entries: [Substring] = state.split(separator: ",").filter { entry in
+            let parts: [Substring] = entry.drop(while: \.isWhitespace).split(
+                separator: "=", omittingEmptySubsequences: false)
+            return parts.count == 2 && parts.allSatisfy { 1...256 ~= $0.count }
+                && parts[0].allSatisfy { $0.isLowercase || $0.isNumber || "_-*/@".contains($0) }
+        }
+        return entries.isEmpty ? nil : entries.prefix(32).joined(separator: ",")
     }
 
     func encode(into writer: inout ByteWriter) {

@@ -154,13 +154,18 @@ import WorkflowTrials
 
     @Test("A node close to its memory limit sheds actors")
     func aNodeCloseToItsMemoryLimitShedsActors() async throws {
-        final class Usage: Sendable { let pages = Atomic(1) }
+        final class Usage: Sendable { let pages = Atomic(1), limit = Atomic(1 << 30) }
         let usage = Usage()
         try await live { _, _ in
         } _: { node in
             node.configure { settings in
                 settings.memoryBytesMax = 1 << 30
-                settings.memory.read = { _ in "0 \(usage.pages.load(ordering: .relaxed)) 0 0" }
+                settings.followsMemoryLimit = true
+                settings.memory.read = { path in
+                    path.hasSuffix("memory.high")
+                        ? "\(usage.limit.load(ordering: .relaxed))"
+                        : "0 \(usage.pages.load(ordering: .relaxed)) 0 0"
+                }
             }
             node.crash()
             try await node.create("a")
@@ -171,6 +176,9 @@ import WorkflowTrials
             try await node.until("b is accepted") {
                 try await node.refusal("lab", "b", .getOrCreate(input: nil)) == nil
             }
+            usage.limit.store(100, ordering: .relaxed)
+            try await node.until("the lowered limit applies") { try await !node.describe("lab", "b").isAwake }
+            #expect(try await node.refusal("lab", "c", .getOrCreate(input: nil)) == "node.overloaded")
             return true
         }
     }
