@@ -7,6 +7,8 @@ public struct ActorHTTPRequest: Sendable {
     public var head: HTTPRequest
     /// The body, exactly as the client sent it.
     public var body: [UInt8]
+    /// Whether the body follows a provider's conventions instead of those of Apus.
+    var isWebhook: Bool = false
 
     /// Creates a request from its head and body.
     public init(head: HTTPRequest, body: [UInt8] = []) { (self.head, self.body) = (head, body) }
@@ -35,28 +37,53 @@ public struct ActorHTTPRequest: Sendable {
 
     /// The decoded value of the first query parameter with this name. As in HTML forms, `+` is a space.
     public func query(_ name: String) -> String? {
-        func decoded(_ text: Substring.UTF8View) -> String? {
+        let query = (head.path ?? "").utf8.drop { $0 != UInt8(ascii: "?") }.dropFirst()
+        return Self.fields(of: Array(query)).first { $0.name == name }?.value
+    }
+
+    /// The decoded value of the first field with this name, in a body that is a URL-encoded form.
+    public func form(_ name: String) -> String? { Self.fields(of: body).first { $0.name == name }?.value }
+
+    /// Splits a query or a form. A value with an invalid escape is `nil`.
+    private static func fields(of text: [UInt8]) -> [(name: String, value: String?)] {
+        func decoded(_ text: ArraySlice<UInt8>) -> String? {
             String(decoding: text.map { $0 == UInt8(ascii: "+") ? 0x20 : $0 }, as: UTF8.self)[...]
                 .percentDecoded
         }
-        let query = (head.path ?? "").utf8.drop { $0 != UInt8(ascii: "?") }.dropFirst()
-        for pair in query.split(separator: UInt8(ascii: "&")) {
-            let key = pair.prefix { $0 != UInt8(ascii: "=") }
-            if decoded(key) == name { return decoded(pair.dropFirst(key.count + 1)) }
+        return text.split(separator: UInt8(ascii: "&")).compactMap { pair in
+            let name = pair.prefix { $0 != UInt8(ascii: "=") }
+            return decoded(name).map { ($0, decoded(pair.dropFirst(name.count + 1))) }
         }
-        return nil
+    }
+
+    /// The body as JSON. A webhook's form becomes its only field `payload`, or else an object of strings.
+    private func json() throws -> [UInt8] {
+        let text = TypedText.utf8(body)
+        // curl declares every body as a form unless it is given another type.
+        guard isWebhook,
+            headers[.contentType]?.lowercased().hasPrefix("application/x-www-form-urlencoded") == true,
+            text.contains(UInt8(ascii: "=")), let first = text.first(where: { $0 > 0x20 }),
+            !"{[\"".utf8.contains(first)
+        else { return text }
+        let fields = Self.fields(of: text)
+        if fields.count == 1, case ("payload", let payload?) = fields[0] { return Array(payload.utf8) }
+        return try PayloadCoding.encode(Dictionary(fields.map { ($0.name, $0.value) }) { first, _ in first })
     }
 
     /// Decodes the body as JSON, like the input of an action.
+    ///
+    /// In a webhook, the body can also be a form, and a `Date` that is a number is a Unix time.
     /// - Throws: `actor.validation_error`, which the client receives with status 400.
     public func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
-        let json = TypedText.utf8(body)
+        let json = try json()
         do throws(JSONError) {
             _ = try JSONScanner.validate(json.span)
-            if let duplicate = DuplicateMembers.first(in: json.span) { throw duplicate }
+            // A provider's event can contain any member names that its users have chosen.
+            if !isWebhook, let duplicate = DuplicateMembers.first(in: json.span) { throw duplicate }
         } catch {
             throw ActorError.validation("the body is \(TypedText.explain(error, in: json))", field: "body")
         }
+        if isWebhook { return try PayloadCoding.decodeForeign(type, from: json) }
         return try PayloadCoding.decodeInput(type, from: json)
     }
 }

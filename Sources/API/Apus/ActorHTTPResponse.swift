@@ -74,7 +74,8 @@ public struct ActorHTTPResponse: Sendable {
         return response
     }
 
-    func send(to driver: any ActionDriver) async throws {
+    /// Validates the response, and removes the headers that the node sets.
+    private func validated() throws -> (status: Int, headers: [RawHeader], body: Body) {
         let status = head.status.code
         guard 200...599 ~= status else {
             throw InvalidResponse(description: "\(status) is not a final status")
@@ -86,7 +87,20 @@ public struct ActorHTTPResponse: Sendable {
             throw InvalidResponse(description: "the headers exceed \(Self.headerBytesMax) bytes")
         }
         // RFC 9110 forbids content for these statuses.
-        let body = [204, 205, 304].contains(status) ? .complete([]) : body
+        return (status, headers, [204, 205, 304].contains(status) ? .complete([]) : body)
+    }
+
+    /// Returns the response for a webhook, which cannot stream.
+    func completed() throws -> WebhookRoute.Response {
+        guard case (let status, let headers, .complete(let bytes)) = try validated() else {
+            throw InvalidResponse(description: "a webhook's response cannot be streamed")
+        }
+        return WebhookRoute.Response(status: status, headers: headers, body: bytes)
+    }
+
+    func send(to driver: any ActionDriver) async throws {
+        let (status, ownHeaders, body) = try validated()
+        var headers = ownHeaders
         if case .complete(let bytes) = body {
             headers.append(RawHeader("content-length", String(bytes.count)))
         }

@@ -12,6 +12,17 @@ extension PayloadCoding {
         } catch { throw .validation("the value cannot be decoded", field: "") }
     }
 
+    /// Decodes the JSON of another service, with the errors of `decodeInput`.
+    static func decodeForeign<Value: Decodable>(
+        _ type: Value.Type, from bytes: [UInt8]
+    ) throws(ActorError) -> Value {
+        do { return try decode(type, from: bytes, using: ForeignJSON.decoder) } catch let error
+            as DecodingError
+        {
+            throw validation(error, in: bytes)
+        } catch { throw .validation("the value cannot be decoded", field: "") }
+    }
+
     /// Returns a readable description of a decoding error.
     static func explain(_ error: any Error) -> String {
         (error as? DecodingError).map { validation($0, in: []).message } ?? "\(error)"

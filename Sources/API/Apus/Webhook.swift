@@ -17,7 +17,13 @@ import ApusProtocol
 /// ```
 public struct Webhook<Definition: DurableActor>: Sendable {
     let name: String
-    let route: @Sendable (ActorKind) throws -> WebhookRoute
+    private let queue: @Sendable () throws -> String
+    private let signature: WebhookSignature
+    private let acceptsClients: Bool
+    private let handler: @Sendable (ActorHTTPRequest) async throws -> WebhookRoute.Message?
+    private var respond: (@Sendable (ActorHTTPRequest) async throws -> ActorHTTPResponse?)?
+    private var verify: (@Sendable (ActorHTTPRequest) async throws -> ActorHTTPResponse)?
+    private var bodyBytesMax: Int?
 
     /// Declares a webhook.
     /// - Parameters:
@@ -33,19 +39,61 @@ public struct Webhook<Definition: DurableActor>: Sendable {
         signature: WebhookSignature, acceptsClients: Bool = false,
         _ handler: @escaping @Sendable (ActorHTTPRequest) async throws -> WebhookMessage<Body>?
     ) {
-        self.name = name
-        route = { kind in
-            WebhookRoute(
-                kind: kind, name: name, queue: try DeclarationTable<Definition.Queues>.shared.name(queue),
-                scheme: signature.scheme, acceptsClients: acceptsClients
-            ) { raw in
-                let request = try ActorHTTPRequest(raw)
-                guard try await signature.check?(request) ?? true else {
-                    throw ActorError(.invalidSignature, "the request's signature is invalid")
-                }
-                return try await handler(request)?.erased()
-            }
+        (self.name, self.signature, self.acceptsClients) = (name, signature, acceptsClients)
+        self.queue = { try DeclarationTable<Definition.Queues>.shared.name(queue) }
+        self.handler = { try await handler($0)?.erased() }
+        (verify, bodyBytesMax) = (signature.verify, signature.bodyBytesMax)
+    }
+
+    /// Chooses the response to a correctly signed request. The node sends it when the message is durable.
+    /// - Parameter respond: Returns a response with a complete body, or `nil` for the default response.
+    public func response(
+        _ respond: @escaping @Sendable (ActorHTTPRequest) async throws -> ActorHTTPResponse?
+    ) -> Self {
+        var webhook = self
+        webhook.respond = respond
+        return webhook
+    }
+
+    /// Responds to the `GET` and `HEAD` requests with which a provider verifies the URL.
+    /// - Parameter verify: Returns a response with a complete body. It receives requests from anyone.
+    public func verification(
+        _ verify: @escaping @Sendable (ActorHTTPRequest) async throws -> ActorHTTPResponse
+    ) -> Self {
+        var webhook = self
+        webhook.verify = verify
+        return webhook
+    }
+
+    /// Sets the maximum size of a request body, up to 64 MiB. The default is 1 MiB, or 25 MiB for GitHub.
+    public func bodyLimit(bytes: Int) -> Self {
+        var webhook = self
+        webhook.bodyBytesMax = bytes
+        return webhook
+    }
+
+    fileprivate func route(_ kind: ActorKind) throws -> WebhookRoute {
+        if let bodyBytesMax, !(1...(64 << 20)).contains(bodyBytesMax) {
+            throw ActorError.badRequest(
+                "\(kind): the body limit of webhook \"\(name)\" is \(bodyBytesMax); expected 1 byte to 64 MiB"
+            )
         }
+        var route = WebhookRoute(
+            kind: kind, name: name, queue: try queue(), scheme: signature.scheme,
+            acceptsClients: acceptsClients
+        ) { try await handle($0) }
+        (route.bodyBytesMax, route.handlesVerification) = (bodyBytesMax, verify != nil)
+        return route
+    }
+
+    private func handle(_ raw: RawRequest) async throws -> WebhookRoute.Outcome {
+        var request = try ActorHTTPRequest(raw)
+        request.isWebhook = true
+        guard request.method == .post else { return (nil, try await verify?(request).completed()) }
+        guard try await signature.check?(request) ?? true else {
+            throw ActorError(.invalidSignature, "the request's signature is invalid")
+        }
+        return (try await handler(request), try await respond?(request)?.completed())
     }
 }
 
@@ -55,7 +103,7 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
     public var body: Body
     /// The key of the actor, which is created if it does not exist.
     public var key: [String]
-    /// The provider's ID of the event. An actor receives each ID once within seven days.
+    /// The provider's ID of the event. An actor receives each ID once within 31 days.
     public var eventID: String
 
     /// Creates a message for the actor with `key`. `eventID` identifies repeated deliveries.
@@ -78,19 +126,45 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
 public struct WebhookSignature: Sendable {
     fileprivate var scheme: SignatureScheme?
     fileprivate var check: (@Sendable (ActorHTTPRequest) async throws -> Bool)?
+    fileprivate var verify: (@Sendable (ActorHTTPRequest) async throws -> ActorHTTPResponse)?
+    fileprivate var bodyBytesMax: Int?
 
     /// The `Stripe-Signature` header, whose timestamp must be within five minutes of the node's clock.
     public static func stripe(secrets: [String]) -> Self { Self(scheme: .init(.stripe, secrets: secrets)) }
 
     /// The Standard Webhooks headers, or their `svix-` forms, with a timestamp within five minutes.
+    ///
+    /// Each secret is a `whsec_` secret or a `whpk_` public key.
     public static func standardWebhooks(secrets: [String]) -> Self {
         Self(scheme: .init(.standardWebhooks, secrets: secrets))
     }
 
     /// GitHub's `X-Hub-Signature-256` header.
     public static func github(secrets: [String]) -> Self {
-        hmacSHA256(header: "X-Hub-Signature-256", prefix: "sha256=", secrets: secrets)
+        Self(scheme: .init(hubFormat, secrets: secrets), bodyBytesMax: 25 << 20)
     }
+
+    /// Slack's `X-Slack-Signature` header. The node responds to Slack's URL verification itself.
+    public static func slack(secrets: [String]) -> Self { Self(scheme: .init(.slack, secrets: secrets)) }
+
+    /// Zoom's `x-zm-signature` header. The node responds to Zoom's URL validation itself.
+    public static func zoom(secrets: [String]) -> Self { Self(scheme: .init(.zoom, secrets: secrets)) }
+
+    /// Meta's `X-Hub-Signature-256` header. The node confirms verification requests that have `verifyToken`.
+    public static func meta(secrets: [String], verifyToken: String) -> Self {
+        var signature = Self(scheme: .init(hubFormat, secrets: secrets))
+        let tokens = SignatureScheme(hubFormat, secrets: [verifyToken]).secrets.map(\.exact)
+        signature.verify = { request in
+            guard let token = request.query("hub.verify_token"), tokens.contains(token.exact) else {
+                throw ActorError(.forbidden, "hub.verify_token does not match the webhook's verify token")
+            }
+            return .text(request.query("hub.challenge") ?? "")
+        }
+        return signature
+    }
+
+    private static let hubFormat: SignatureScheme.Format = .header(
+        name: "X-Hub-Signature-256", prefix: "sha256=")
 
     /// A header with the HMAC-SHA256 of the body, in hexadecimal or base64, after an optional prefix.
     public static func hmacSHA256(header: String, prefix: String = "", secrets: [String]) -> Self {

@@ -123,16 +123,20 @@ extension HTTPConnectionHandler {
     }
 
     private func receiveWebhook(_ name: String, of kind: String, _ exchange: HTTPExchange) {
-        guard
-            let webhook = gateway.configuration.webhooks.first(where: {
-                $0.kind.name == kind && $0.name == name
-            }),
-            let raw = exchange.raw
+        guard let webhook = gateway.configuration.webhook(name, of: kind), let raw = exchange.raw
         else { return answer(HTTPAnswer(ActorError(.routeNotFound, "no kind declares this webhook"))) }
+        let methods = webhook.handlesVerification ? ["GET", "HEAD", "POST"] : ["POST"]
+        guard methods.contains(exchange.method.rawValue) else {
+            return answer(HTTPAnswer(HTTPRoute.notAllowed(exchange.method.rawValue, methods)))
+        }
         let query = raw.head.uri.drop { $0 != "?" }
         let request = raw.request(target: webhook.path + query, body: exchange.body)
-        fetch { [gateway] (_) throws(ActorError) in
-            try await webhook.deliver(request, submit: gateway.requests.submit)
+        let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
+        Task { [gateway, inbox] in
+            do throws(ActorError) {
+                let response = try await webhook.deliver(request, submit: gateway.requests.submit)
+                inbox.post(.response(HTTPAnswer(response)), to: receiver)
+            } catch { inbox.post(.response(HTTPAnswer(error)), to: receiver) }
         }
     }
 

@@ -237,6 +237,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             if case .success(.metrics) = exchange.route { found.type = NodeMetric.mediaType }
             answer(found)
         case .document(.failure(let error)): answer(HTTPAnswer(error))
+        case .response(let response): answer(response)
         case .verdict(let verdict, let then): then.value(verdict)
         case .event, .map: break
         }

@@ -94,8 +94,10 @@ final class HTTPExchange {
             }
             self.route = .success(route)
             switch route {
-            case .webhook:
-                (bodyBytesMax, raw) = (configuration.bodyBytesMax, RawExchange(head: head, hidesToken: false))
+            case .webhook(let kind, let name):
+                bodyBytesMax =
+                    configuration.webhook(name, of: kind)?.bodyBytesMax ?? configuration.bodyBytesMax
+                raw = RawExchange(head: head, hidesToken: false)
             case .actor(_, .action), .actor(_, .getOrCreate): bodyBytesMax = configuration.inputBytesMax
             case .actor(_, .request):
                 bodyBytesMax = configuration.inputBytesMax

@@ -85,7 +85,6 @@ package enum HTTPRoute: Hashable {
             guard let kind = segments[1].percentDecoded, let name = segments[2].percentDecoded else {
                 throw Self.nothing
             }
-            guard method == "POST" else { throw Self.notAllowed(method, ["POST"]) }
             self = .webhook(kind: kind, name: name)
         case ("mcp", 1):
             guard method == "POST" else { throw Self.notAllowed(method, ["POST"]) }

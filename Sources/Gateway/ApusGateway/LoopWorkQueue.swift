@@ -11,6 +11,7 @@ enum Delivery: Sendable {
     case event(id: UInt64, pauses: Int, EventDelivery)
     case verdict(KindDecision, then: NIOLoopBound<(KindDecision) -> Void>)
     case document(Result<Payload, ActorError>)
+    case response(HTTPAnswer)
     case map(id: UInt64, Result<Payload, ActorError>)
 }
 

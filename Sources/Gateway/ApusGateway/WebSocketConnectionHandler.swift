@@ -139,7 +139,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             WebSocketBytes.appendPayload(of: frame, to: &payload)
             append(opcode: 10, payload)
         case .pong: break
-        case .peerCloses: close(.normal)
+        case .peerCloses: close(WebSocketBytes.reply(toClose: frame))
         case .close(let reason): close(reason)
         }
     }
@@ -177,8 +177,12 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private func perform(_ frame: ClientFrame, bytes: Int) {
         if case .hello(_, _, let token) = frame, !session.hasReceivedHello {
             credentials.show(token)
-            awaitsAuth = gateway.access.awaitKey(
-                for: credentials, reply: inbox.authCallback(for: self) { _ in })
+            // The connection must close when its token ends, even if it never sends a request.
+            let then = { [self] (_: KindDecision) in
+                if (try? gateway.access.caller(credentials)) != nil { credentials.noteAccepted() }
+            }
+            awaitsAuth = gateway.access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, then))
+            if !awaitsAuth { then(.notEvaluated) }
         }
         if case .renewToken(let id, let token) = frame, session.hasReceivedHello {
             return renew(token, id: id)
@@ -332,7 +336,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             while !awaitsAuth, phase == .open, let held = heldFrames.popFirst() {
                 perform(held.frame, bytes: held.bytes)
             }
-        case .document: break
+        case .document, .response: break
         }
     }
 

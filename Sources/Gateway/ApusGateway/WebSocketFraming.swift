@@ -1,3 +1,4 @@
+import ApusProtocol
 import NIOCore
 import NIOHTTP1
 import NIOWebSocket
@@ -42,6 +43,18 @@ enum WebSocketBytes {
             buffer.writeInteger(UInt64(payload.count))
         }
         buffer.writeBytes(payload)
+    }
+
+    /// Returns the reason with which to respond to a client's close frame (RFC 6455 sections 5.5.1 and 7.4).
+    static func reply(toClose frame: WebSocketFrame) -> CloseReason {
+        var payload = frame.unmaskedData
+        guard payload.readableBytes > 0 else { return .normal }
+        switch payload.readInteger(as: UInt16.self) ?? 0 {
+        case 1000...1003, 1007...1014, 3000...4999:
+            let isText = String(validating: payload.readableBytesView, as: UTF8.self) != nil
+            return isText ? .normal : .violation("the close reason is not UTF-8")
+        default: return .violation("the close code is invalid")
+        }
     }
 
     /// Appends the unmasked payload of a client's frame to `bytes` (RFC 6455 section 5.3).

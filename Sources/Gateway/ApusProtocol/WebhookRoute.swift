@@ -13,6 +13,20 @@ package struct WebhookRoute: Sendable {
         }
     }
 
+    /// A complete response to the provider.
+    package struct Response: Sendable {
+        package var status: Int
+        package var headers: [RawHeader]
+        package var body: [UInt8]
+
+        package init(status: Int, headers: [RawHeader], body: [UInt8]) {
+            (self.status, self.headers, self.body) = (status, headers, body)
+        }
+    }
+
+    /// The message to store, unless the event is ignored, and a response that replaces the default.
+    package typealias Outcome = (message: Message?, response: Response?)
+
     package var kind: ActorKind
     package var name: String
     package var queue: String
@@ -20,12 +34,16 @@ package struct WebhookRoute: Sendable {
     package var scheme: SignatureScheme?
     /// Whether clients may also send messages to the queue.
     package var acceptsClients: Bool
-    /// Runs the kind's code. The result is nil for an event that the kind ignores.
-    package var handle: @Sendable (RawRequest) async throws -> Message?
+    /// The maximum size of a request body, or `nil` for the gateway's limit.
+    package var bodyBytesMax: Int?
+    /// Whether `handle` also receives `GET` and `HEAD` requests, which have no signature.
+    package var handlesVerification: Bool = false
+    /// Runs the kind's code.
+    package var handle: @Sendable (RawRequest) async throws -> Outcome
 
     package init(
         kind: ActorKind, name: String, queue: String, scheme: SignatureScheme?, acceptsClients: Bool,
-        handle: @escaping @Sendable (RawRequest) async throws -> Message?
+        handle: @escaping @Sendable (RawRequest) async throws -> Outcome
     ) {
         (self.kind, self.name, self.queue) = (kind, name, queue)
         (self.scheme, self.acceptsClients, self.handle) = (scheme, acceptsClients, handle)
@@ -34,11 +52,13 @@ package struct WebhookRoute: Sendable {
     package var path: String { "/webhooks/\(kind.name)/\(ActorKey.percentEncoded(name))" }
 }
 
-/// How a provider signs its requests with HMAC-SHA256.
+/// How a provider signs its requests.
 package struct SignatureScheme: Sendable {
     package enum Format: Sendable {
         case stripe
         case standardWebhooks
+        case slack
+        case zoom
         /// A header that contains `prefix` followed by the body's signature in hexadecimal or base64.
         case header(name: String, prefix: String)
     }

@@ -1,8 +1,10 @@
 import Apus
+import ApusClient
 import ApusGateway
 import ApusHTTP
 import ApusNode
 import ApusProtocol
+import ApusTesting
 import Foundation
 import Logging
 import Testing
@@ -25,11 +27,34 @@ private struct Account: DurableActor {
                 WebhookMessage(
                     String(decoding: $0.body, as: UTF8.self), key: ["a"], eventID: $0.query("id") ?? "")
             },
+            Webhook("slack", to: \.notes, signature: .slack(secrets: ["s"])) { _ in nil }
+                .response { .text($0.form("text") ?? "", status: .accepted) }.bodyLimit(bytes: 100),
+            Webhook("zoom", to: \.notes, signature: .zoom(secrets: ["old", "s"])) { _ in nil },
+            Webhook("meta", to: \.notes, signature: .meta(secrets: ["s"], verifyToken: "word")) { _ in nil },
         ]
     }
 }
 
-private struct Bank: Registry { let account = Account() }
+/// Its run takes one event and ends.
+private struct Build: DurableActor {
+    struct Push: Codable, Sendable { var id: String, at: Date? }
+    struct Queues: Declarations { let pushes = Queue<Push>(capacity: 1) }
+
+    var webhooks: [Webhook<Self>] {
+        [
+            Webhook("github", to: \.pushes, signature: .github(secrets: ["s"])) { request in
+                let push = try request.decode(Push.self)
+                return WebhookMessage(push, key: ["a"], eventID: push.id)
+            }
+        ]
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Push {
+        try await workflow.next("push", from: \.pushes).body
+    }
+}
+
+private struct Bank: Registry { let account = Account(), build = Build() }
 
 @Suite("Webhooks on a node that requires tokens", .timeLimit(.minutes(2)))
 struct WebhookTests {
@@ -49,6 +74,18 @@ struct WebhookTests {
                 signing: Array(body.utf8), now: now)[0]
             return try await send(
                 "POST", "/webhooks/account/stripe", body, headers: [header.name: header.value])
+        }
+
+        /// Declares every body as a form, as curl does.
+        func post(_ path: String, _ format: SignatureScheme.Format, _ body: String) async throws -> HTTPAnswer
+        {
+            var headers = ["Content-Type": "application/x-www-form-urlencoded"]
+            let now = UInt64(Date().timeIntervalSince1970)
+            for header in SignatureScheme(format, secrets: ["s"]).headers(signing: Array(body.utf8), now: now)
+            {
+                headers[header.name] = header.value
+            }
+            return try await send("POST", "/webhooks/" + path, body, headers: headers)
         }
 
         func asOperator(_ path: String, _ body: String? = nil) async throws -> HTTPAnswer {
@@ -124,6 +161,60 @@ struct WebhookTests {
         try await withNode { (provider) async throws in
             for _ in 0..<4 { #expect(try await provider.post(#"{"id": "trap"}"#).status == 500) }
             #expect(try await provider.post(#"{"id": "evt_1", "account": "a"}"#).status == 200)
+        }
+    }
+
+    @Test("A webhook responds to verification requests, and chooses its response and its limit")
+    func responses() async throws {
+        try await withNode { (provider) async throws in
+            let slack = #"{"type":"url_verification","challenge":"c"}"#
+            #expect(try await provider.post("account/slack", .slack, slack).text == #"{"challenge":"c"}"#)
+            let zoom = #"{"event":"endpoint.url_validation","payload":{"plainToken":"t"}}"#
+            let code = "61f074c3fcd0a129debe8f2b1c6f66d8824d615cf8397cc192eb58a8b0367889"
+            let members: [String: String] = try await provider.post("account/zoom", .zoom, zoom).json()
+            #expect(members == ["plainToken": "t", "encryptedToken": code])
+            #expect(try await provider.post("account/zoom", .slack, zoom).status == 400)
+            for (name, token, status) in [("meta", "word", 200), ("meta", "", 403), ("zoom", "word", 405)] {
+                let path = "/webhooks/account/\(name)?hub.challenge=17&hub.verify_token=\(token)"
+                let answer = try await provider.send("GET", path, headers: [:])
+                #expect(answer.status == status && (answer.text == "17") == (status == 200))
+            }
+            let command = try await provider.post("account/slack", .slack, "user=1&text=a+%26+b")
+            #expect(command.status == 202 && command.text == "a & b")
+            #expect(try await provider.post("account/slack", .slack, slack + slack + slack).status == 413)
+        }
+    }
+
+    @Test("Events in any form outlast a full queue and an ended run")
+    func retainedEvents() async throws {
+        let events = [
+            (#"{"id":"1","at":1798357200}"#, "2026-12-27T07:40:00Z"),
+            ("payload=%7B%22id%22%3A%22a+b%22%7D", #""a b""#), ("id=field&other=1", #""field""#),
+            (#"{"id":"large","K":1,"\u212a":"\#(String(repeating: "x", count: 1 << 20))"}"#, #""large""#),
+        ]
+        let github = SignatureScheme.Format.header(name: "X-Hub-Signature-256", prefix: "sha256=")
+        try await withNode { (provider) async throws in
+            for (body, _) in events {
+                try #require(try await provider.post("build/github", github, body).status == 200)
+                _ = try await provider.asOperator("/actors/build/a/await", "")
+            }
+            for (_, expected) in events {
+                let result = try await provider.asOperator("/v2/actors/build/a/await", "").text
+                #expect(result.contains(expected))
+                try #require(try await provider.asOperator("/v2/actors/build/a/restart", "").status == 200)
+            }
+        }
+    }
+
+    @Test("An event ID is remembered for 31 days, even after its actor is destroyed")
+    func eventIDs() async throws {
+        let node = try await TestNode(Bank())
+        for (days, isNew) in [(0, true), (30, false), (3, true)] {
+            try await node.advance(by: .seconds(days * 86_400))
+            try await node.sendWebhook("github", of: \.build, body: #"{"id":"1"}"#)
+            let exists = (try? await node.client.build("a").snapshot()) != nil
+            #expect(exists == isNew, "after \(days) days")
+            if exists { try await node.client.build("a").destroy() }
         }
     }
 }

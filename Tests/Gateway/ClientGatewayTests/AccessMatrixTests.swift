@@ -37,7 +37,7 @@ struct AccessMatrixTests {
             WebhookRoute(
                 kind: try ActorKind("counter"), name: "hook", queue: "events", scheme: nil,
                 acceptsClients: false
-            ) { _ in nil }
+            ) { _ in (nil, nil) }
         ]
         let tool = MCPTool(kind: try ActorKind("counter"), .action("count", isQuery: false))
         configuration.mcp = MCPServer(tools: [tool], version: "1")

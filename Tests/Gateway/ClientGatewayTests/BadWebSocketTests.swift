@@ -139,12 +139,16 @@ import Testing
         }
     }
 
-    @Test("A close frame is acknowledged with a close frame")
-    func clientCloses() async throws {
+    @Test(
+        "A close frame is acknowledged with a close frame, which reports an invalid code or reason",
+        arguments: [
+            ([], 1000), ([3, 0xE8], 1000), ([3, 0xED], 1002), ([3], 1002), ([3, 0xE8, 0xFF], 1002),
+        ] as [([UInt8], UInt16)])
+    func clientCloses(payload: [UInt8], code: UInt16) async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
-            try await socket.connection.send(RawWebSocket.frame([0x03, 0xE8], opcode: 8))
-            #expect(try await socket.takeClose().code == 1000)
+            try await socket.connection.send(RawWebSocket.frame(payload, opcode: 8))
+            #expect(try await socket.takeClose().code == code)
         }
     }
 }

@@ -22,7 +22,8 @@ final class FakeVerifier: JWTVerifier {
         let grant = AccessGrant(
             digest: [], name: "jwt:" + parts[0],
             scopes: AccessScopes(names.compactMap(AccessScopes.init(name:))),
-            createdAt: now, expiresAt: now + (parts[2] == "brief" ? .milliseconds(300) : .seconds(3_600)))
+            createdAt: now + .seconds(Int(parts[2]) ?? 0),
+            expiresAt: now + (parts[2] == "brief" ? .milliseconds(300) : .seconds(3_600)))
         let json = #"{"jti":"\#(parts[2])","admin":\#(parts[2] == "admin")}"#
         return VerifiedJWT(
             grant: grant, claims: Claims(subject: parts[0], json: json), operations: nil, key: 1)
@@ -57,10 +58,13 @@ struct CallerIdentityTests {
         try await running.connect().ask(method, path, body, headers: ["Authorization: Bearer \(token)"])
     }
 
-    private func socket(_ running: RunningGateway, _ token: String) async throws -> RawWebSocket {
+    private func socket(
+        _ running: RunningGateway, _ token: String, calls: Bool = true
+    ) async throws -> RawWebSocket {
         let socket = try await RawWebSocket(running, sendsHello: false)
         let session = SessionID(high: 1, low: .random(in: 1 ... .max))
-        try await socket.send(.hello(version: 2, session: session, token: token), Self.call)
+        try await socket.send(.hello(version: 2, session: session, token: token))
+        if calls { try await socket.send(Self.call) }
         _ = try await socket.takeText()
         return socket
     }
@@ -123,6 +127,7 @@ struct CallerIdentityTests {
             try await listening.send("GET /actors/counter/a/events/changed " + headers)
             let idle = try await socket(running, token)
             _ = try await idle.takeText()
+            let silent = try await socket(running, token, calls: false)
             await running.service.waitForRequests(2)
             await running.service.waitForSubscriptions(1)
             let other = try await make(#"{"may":"call"}"#)
@@ -135,6 +140,7 @@ struct CallerIdentityTests {
             }
             #expect(try await waiting.takeResponse().status == 401)
             #expect(try await idle.takeClose().code == 1008)
+            #expect(try await silent.takeClose().code == 1008)
             var stream: [UInt8] = []
             while !stream.suffix(7).elementsEqual("\r\n0\r\n\r\n".utf8) {
                 stream += try await listening.take(1)
@@ -154,12 +160,12 @@ struct CallerIdentityTests {
     @Test("A revocation spares other subjects and later tokens")
     func aRevocationSparesOtherSubjectsAndLaterTokens() async throws {
         try await with { (running) async throws in
-            for token in ["ann.call.first", "bob.call."] {
+            for token in ["ann.call.59", "bob.call."] {
                 #expect(try await ask(running, token).status < 300)
             }
             _ = try await ask(running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
-            #expect(try await ask(running, "ann.call.first").status == 401)
-            for token in ["ann.call.second", "bob.call."] {
+            #expect(try await ask(running, "ann.call.59").status == 401)
+            for token in ["ann.call.61", "bob.call."] {
                 #expect(try await ask(running, token).status < 300)
             }
             // The name of a stored revocation must not be accepted as a token.

@@ -26,9 +26,16 @@ import Testing
     private static let body = "{\"id\": \"evt_1\",\n \"name\": \"Zoë\"}"
     private static let time: UInt64 = 1_700_000_000
     private static let stripe = "4a73d806d27018904cb4d405c99437f111d97c4bdf0a0bdca606c016a1481e75"
+    private static let v0: String = "v0=07aebdc6916b6e73fc409326640460400c04e67f1337545b0bfbb3c83feb3ee6"
 
-    static let samples =
+    static let samples: [Sample] =
         [
+            Sample(
+                format: .slack, secret: "secret",
+                headers: ["x-slack-request-timestamp": "\(time)", "x-slack-signature": v0]),
+            Sample(
+                format: .zoom, secret: "secret",
+                headers: ["x-zm-request-timestamp": "\(time)", "x-zm-signature": v0]),
             Sample(
                 format: .stripe, secret: "whsec_test",
                 headers: ["stripe-signature": "t=\(time),v1=00,v1=\(stripe),v0=00"]),
@@ -45,7 +52,8 @@ import Testing
         ]
         + ["webhook", "svix"].map { prefix in
             Sample(
-                format: .standardWebhooks, secret: "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+                format: .standardWebhooks,
+                secret: (prefix == "svix" ? "" : "v1,") + "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
                 headers: [
                     "\(prefix)-id": "msg_1", "\(prefix)-timestamp": "\(time)",
                     "\(prefix)-signature": "v1,AAAA v1,j+++dSJZmQR22UxCjiWB+LpVAjoW7nqxjsF0YCBQuyI=",
@@ -89,5 +97,18 @@ import Testing
         var signed = sample
         signed.headers = Dictionary(uniqueKeysWithValues: headers.map { ($0.name, $0.value) })
         #expect(signed.code() == nil)
+    }
+
+    @Test("A public key verifies an Ed25519 signature from OpenSSL")
+    func publicKey() {
+        let signature =
+            "GweWDKjyGVR91YSZ1C5Fx/qa6wyEzUXWCBPt34f68BFWMmOljn4CDXlD12Iw7BgpoAYoRiMzFhmTwM7gl6QSBg=="
+        let sample = Sample(
+            format: .standardWebhooks, secret: "whpk_IG5rjIoGf/R3OeffptkKOlYWchMSZOVx3zK5skRbn1Y=",
+            headers: [
+                "webhook-id": "msg_1", "webhook-timestamp": "\(Self.time)",
+                "webhook-signature": "v1a," + signature,
+            ])
+        #expect(sample.code() == nil && sample.code(body: "{}") == "invalid_signature")
     }
 }

@@ -196,6 +196,14 @@ package struct DeduplicationCore: Sendable {
         return changes
     }
 
+    /// Whether the ID of any webhook event is still within its retention.
+    package func hasWebhookEvents(at time: UInt64) -> Bool {
+        keys.contains { identity, entry in
+            guard case .message = identity else { return false }
+            return Self.isKeptLonger(identity, entry, at: max(time, entry.time))
+        }
+    }
+
     /// Whether the next call of `sweep` continues an earlier one.
     package var isSweeping: Bool { !unswept.isEmpty }
 

@@ -42,10 +42,22 @@ struct Tombstone {
         }
     }
 
+    /// Deletes the tombstone, or only its other entries while it has the IDs of recent webhook events.
+    /// - Returns: The operations of each record to write, and the time of the next check.
+    func expire(at now: UInt64) -> (records: [[TurnOperation]], next: UInt64?) {
+        guard memory.hasWebhookEvents(at: now) else { return ([[.destroy]], nil) }
+        var (memory, records) = (memory, [[TurnOperation]]())
+        // A sweep keeps entries that are exactly as old as the retention period.
+        repeat { records.append(memory.sweep(now + 1).map(TurnOperation.init)) } while memory.isSweeping
+        let next = Self.expiry(destroyedAt: now)
+        records[records.count - 1].append(.wake(at: next))
+        return (records, next)
+    }
+
     /// Returns the stored response to a duplicate request; nil if the request is new.
     func answer(to request: ActorRequest) -> Result<ActorReply, ActorError>? {
         guard let identity = request.identityInActor else { return nil }
-        // Time zero disables key expiry, because the whole tombstone is deleted after the retention period.
+        // Time zero disables key expiry, because `expire` deletes the keys after the retention period.
         if IdempotencyKeyCheck(request, against: memory, at: Timestamp(rawValue: 0)) == .reused {
             return .failure(.idempotencyKeyReused)
         }

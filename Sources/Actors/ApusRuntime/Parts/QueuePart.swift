@@ -29,6 +29,8 @@ final class QueuePart: ActorPart {
     /// How many messages from other actors a parked actor's queue accepts beyond its capacity. A full queue
     /// would block all later messages from the sender's partition.
     static let parkedMessagesMax = 10_000
+    /// The approximate size of the webhook events that a queue accepts beyond its capacity.
+    static let webhookBytesMax: Int = 256 << 20
 
     private(set) var mailbox = MailboxCore()
     private let deduplication: DeduplicationPart
@@ -162,13 +164,23 @@ final class QueuePart: ActorPart {
         _ body: Payload, to queue: String, _ options: MessageOptions, waits: Bool, _ timeout: UInt64?,
         _ request: ShardRequest, _ host: any QueueHost
     ) {
-        let (rules, isRefused): (QueueRules, Bool)
+        var rules: QueueRules
+        let isRefused: Bool
         do throws(ActorError) {
             rules = try validate(body.bytes, for: queue, options, isAwaited: waits, host)
             if waits, host.waiterCount >= host.settings.waitersMax { throw .overloaded }
             isRefused = waits ? host.hasRunEnded : try host.rejectsMessages
         } catch { return request.reply(.failure(error)) }
-        if isRefused {
+        if !waits, options.deduplicationKey?.hasPrefix(WebhookEventKey.prefix) == true,
+            request.request.context?.name?.hasPrefix(WebhookEventKey.senderPrefix) == true
+        {
+            // Some providers never repeat a rejected event, so it waits for room or for a restart of the run.
+            if mailbox.count(in: queue) == (isRefused ? 0 : rules.capacity) {
+                let cause = isRefused ? "the run has ended" : "the queue is full"
+                host.logger.warning("webhook events wait in queue \"\(queue)\" of \(host.address); \(cause)")
+            }
+            rules.capacity += min(.max - rules.capacity, Self.webhookBytesMax / (256 + body.bytes.count))
+        } else if isRefused {
             // The end of the run must be durable before a client learns of it (A12).
             return host.whenCommitted { request.reply(.failure(.runEnded)) }
         }

@@ -89,7 +89,13 @@ final class ActorDirectory {
             } else if let expiry = stored.wakeAt, expiry > partition.now(shard.reading).rawValue {
                 partition.timers.schedule(id, at: expiry)
             } else {
-                _ = shard.append(ActorCommit.record(of: id, nil, [.destroy]), to: partition)
+                let now = partition.now(shard.reading).rawValue
+                let (records, next) = try Tombstone(stored, in: partition.id, store: shard.store).expire(
+                    at: now)
+                for operations in records {
+                    _ = shard.append(ActorCommit.record(of: id, nil, operations), to: partition)
+                }
+                if let next { partition.timers.schedule(id, at: next) }
             }
         } catch let error as StoreError where error.isTransient {
             partition.retryRead(of: id, after: error)

@@ -19,20 +19,25 @@ extension WebhookRoute {
         let failure = ActorError(
             .internalError, "the webhook's handler failed; see the node's log for details")
         let runner = HookRunner(name: "the webhook \(path)", failure: failure, logger: logger)
+        // Anyone can send a verification request, so its traps must not disable the delivery of events.
+        let verifier =
+            handlesVerification
+            ? HookRunner(name: "the verification of \(path)", failure: failure, logger: logger) : runner
         var route = self
         route.handle = { [handle] request in
-            let message = Mutex<Message?>(nil)
+            let outcome = Mutex<Outcome>((nil, nil))
             // Only the event that keeps trapping is blocked, so other events are still delivered.
-            let source = String(XXH64.hash(request.body))
+            let isEvent = request.method == "POST"
+            let source = String(XXH64.hash(isEvent ? request.body : Array(request.target.utf8)))
             let error: ActorError? = await withCheckedContinuation { continuation in
                 let work = HookRunner.Work.asynchronous {
                     let result = try await handle(request)
-                    message.withLock { $0 = result }
+                    outcome.withLock { $0 = result }
                 }
-                runner.run(work, for: source) { continuation.resume(returning: $0) }
+                (isEvent ? runner : verifier).run(work, for: source) { continuation.resume(returning: $0) }
             }
             if let error { throw error }
-            return message.withLock { $0 }
+            return outcome.withLock { $0 }
         }
         return route
     }

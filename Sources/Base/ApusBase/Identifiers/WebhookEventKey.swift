@@ -1,7 +1,9 @@
 /// The deduplication keys of messages that webhooks deliver.
 package enum WebhookEventKey {
     package static let prefix = "apus:webhook:"
-    /// How long webhook keys are kept. This is longer than for other keys, because providers retry an event
-    /// for three days.
-    package static let retentionMicros: UInt64 = 7 * 86_400 * 1_000_000
+    /// The start of the caller name under which the gateway sends an event.
+    package static let senderPrefix: String = "webhook:"
+    /// How long webhook keys are kept. This is longer than for other keys, because Stripe can resend an
+    /// event for 30 days.
+    package static let retentionMicros: UInt64 = 31 * 86_400 * 1_000_000
 }

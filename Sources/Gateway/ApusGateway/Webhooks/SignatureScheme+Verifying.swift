@@ -15,33 +15,72 @@ extension SignatureScheme {
         var prefix = ""
         var timestamp: String?
         var signatures: [String]
+        var ed25519Signatures: [String] = []
     }
 
     /// Verifies the request's signature and timestamp. `now` is in seconds since 1970.
-    package func verify(_ request: RawRequest, now: UInt64) throws(ActorError) {
-        guard !keys.isEmpty else {
+    /// - Returns: The secret that signed the request, or `nil` if a public key verified it.
+    @discardableResult
+    package func verify(_ request: RawRequest, now: UInt64) throws(ActorError) -> [UInt8]? {
+        guard !keys.isEmpty || !publicKeys.isEmpty else {
             throw ActorError(.webhookUnconfigured, "this webhook has no valid signing secret")
         }
         let claimed = try claimed(by: request)
-        let isSigned = keys.contains { key in
+        let key = keys.first { key in
             let code = Self.code(claimed.prefix, request.body, key: key)
             let (hex, base64) = (code.hex, Data(code).base64EncodedString())
             return !code.isEmpty
                 && claimed.signatures.contains { Self.equal($0.lowercased(), hex) || Self.equal($0, base64) }
         }
-        guard isSigned else {
+        guard key != nil || hasEd25519Signature(claimed, of: request.body) else {
             throw ActorError(
                 .invalidSignature,
                 "the signature does not match; check the secret, and that no proxy changes the body")
         }
-        guard let timestamp = claimed.timestamp else { return }
+        guard let timestamp = claimed.timestamp else { return key }
         guard let time = UInt64(timestamp), max(time, now) - min(time, now) <= Self.toleranceSeconds else {
             throw ActorError(
                 .invalidSignature,
                 "the signature's timestamp is over \(Self.toleranceSeconds) seconds from the node's clock"
             )
         }
+        return key
     }
+
+    private func hasEd25519Signature(_ claimed: SignatureHeaders, of body: [UInt8]) -> Bool {
+        // Each attempt hashes the whole body, so an unauthenticated client gets only a few.
+        claimed.ed25519Signatures.prefix(4).compactMap { Self.decoded($0[...]) }.contains { signature in
+            publicKeys.contains { $0.isValid(signature: signature, of: Array(claimed.prefix.utf8) + body) }
+        }
+    }
+
+    /// Returns the JSON response if a request that was signed with `key` is the provider's test of the URL.
+    func challengeResponse(to body: [UInt8], key: [UInt8]) -> [UInt8]? {
+        struct Slack: Decodable { var type: String, challenge: String }
+        struct Zoom: Decodable {
+            struct Content: Decodable { var plainToken: String }
+            var event: String, payload: Content
+        }
+        let members: [String: String]
+        switch format {
+        case .slack:
+            guard let test = try? JSONDecoder().decode(Slack.self, from: Data(body)),
+                test.type == "url_verification"
+            else { return nil }
+            members = ["challenge": test.challenge]
+        case .zoom:
+            guard let test = try? JSONDecoder().decode(Zoom.self, from: Data(body)),
+                test.event == "endpoint.url_validation"
+            else { return nil }
+            let token = test.payload.plainToken
+            members = ["plainToken": token, "encryptedToken": Self.code(token, [], key: key).hex]
+        default: return nil
+        }
+        return try? Array(JSONEncoder().encode(members))
+    }
+
+    /// The start of the header names of Slack and Zoom, whose signatures are otherwise the same.
+    private var vendor: String { if case .slack = format { "X-Slack" } else { "X-Zm" } }
 
     /// The headers with which the provider would sign a body, for tests.
     package func headers(signing body: [UInt8], now: UInt64) -> [RawHeader] {
@@ -57,6 +96,11 @@ extension SignatureScheme {
                 RawHeader("webhook-id", id), RawHeader("webhook-timestamp", "\(now)"),
                 RawHeader("webhook-signature", "v1,\(code)"),
             ]
+        case .slack, .zoom:
+            return [
+                RawHeader("\(vendor)-Request-Timestamp", "\(now)"),
+                RawHeader("\(vendor)-Signature", "v0=" + Self.code("v0:\(now):", body, key: key).hex),
+            ]
         case .header(let name, let prefix):
             return [RawHeader(name, prefix + Self.code("", body, key: key).hex)]
         }
@@ -64,11 +108,24 @@ extension SignatureScheme {
 
     private var keys: [[UInt8]] {
         guard case .standardWebhooks = format else { return secrets.map { Array($0.utf8) } }
-        return secrets.compactMap { secret in
-            let text = secret.trimmingPrefix("whsec_")
-            let padding = String(repeating: "=", count: (4 - text.utf8.count % 4) % 4)
-            return Data(base64Encoded: text + padding).flatMap { $0.isEmpty ? nil : Array($0) }
+        // Supabase writes the version before the secret. A public key must never serve as a secret.
+        return secrets.filter { !$0.contains("whpk_") }.compactMap {
+            Self.decoded($0.trimmingPrefix("v1,").trimmingPrefix("whsec_"))
         }
+    }
+
+    private var publicKeys: [VerifyingKey] {
+        guard case .standardWebhooks = format else { return [] }
+        return secrets.map { $0.trimmingPrefix("v1a,") }.filter { $0.hasPrefix("whpk_") }
+            .compactMap { Self.decoded($0.dropFirst(5)) }.compactMap {
+                VerifyingKey(raw: $0, scheme: .ed25519)
+            }
+    }
+
+    /// Decodes base64 with or without padding. Returns `nil` for empty text.
+    private static func decoded(_ text: Substring) -> [UInt8]? {
+        let padding = String(repeating: "=", count: (4 - text.utf8.count % 4) % 4)
+        return Data(base64Encoded: text + padding).flatMap { $0.isEmpty ? nil : Array($0) }
     }
 
     private func claimed(by request: RawRequest) throws(ActorError) -> SignatureHeaders {
@@ -93,8 +150,14 @@ extension SignatureScheme {
             let (id, time) = (
                 try header("webhook-id", "svix-id"), try header("webhook-timestamp", "svix-timestamp")
             )
-            let signatures = values(after: "v1,", in: try header("webhook-signature", "svix-signature"))
-            return SignatureHeaders(prefix: "\(id).\(time).", timestamp: time, signatures: signatures)
+            let text = try header("webhook-signature", "svix-signature")
+            return SignatureHeaders(
+                prefix: "\(id).\(time).", timestamp: time, signatures: values(after: "v1,", in: text),
+                ed25519Signatures: values(after: "v1a,", in: text))
+        case .slack, .zoom:
+            let time = try header("\(vendor)-Request-Timestamp")
+            let signatures = values(after: "v0=", in: try header("\(vendor)-Signature"))
+            return SignatureHeaders(prefix: "v0:\(time):", timestamp: time, signatures: signatures)
         case .header(let name, let prefix):
             return SignatureHeaders(signatures: [String(try header(name).trimmingPrefix(prefix))])
         }

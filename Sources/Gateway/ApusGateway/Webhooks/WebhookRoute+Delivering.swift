@@ -1,18 +1,29 @@
 import ApusBase
 import ApusCrypto
 import ApusProtocol
+import NIOHTTP1
 
 extension WebhookRoute {
     /// Verifies a request, and stores its message in the actor's queue.
-    /// - Returns: the response body, once the message is durable.
+    /// - Returns: the response, once the message is durable.
     package func deliver(
         _ raw: RawRequest,
         submit: (ActorRequest, @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) -> RequestToken
-    ) async throws(ActorError) -> Payload {
-        try scheme?.verify(raw, now: AuditTrail.now / 1_000_000)
-        let handled: Message?
-        do { handled = try await handle(raw) } catch { throw error as? ActorError ?? .internalError }
-        guard let message = handled else { return Payload(#"{"ignored":true}"#) }
+    ) async throws(ActorError) -> Response {
+        func json(_ body: some Sequence<UInt8>) -> Response {
+            Response(status: 200, headers: [RawHeader("content-type", "application/json")], body: Array(body))
+        }
+        let isEvent = raw.method == "POST"
+        if isEvent, let key = try scheme?.verify(raw, now: AuditTrail.now / 1_000_000),
+            let body = scheme?.challengeResponse(to: raw.body, key: key)
+        {
+            return json(body)
+        }
+        let outcome: Outcome
+        do { outcome = try await handle(raw) } catch { throw error as? ActorError ?? .internalError }
+        guard isEvent, let message = outcome.message else {
+            return outcome.response ?? json(#"{"ignored":true}"#.utf8)
+        }
         // The hash keeps an ID of any length within the limit of a deduplication key.
         let event = AccessToken.digest(of: "\(name)\0\(message.eventID)").hex
         let options = MessageOptions(deduplicationKey: WebhookEventKey.prefix + event.prefix(32))
@@ -23,12 +34,12 @@ extension WebhookRoute {
             identity: .session(
                 SessionID(high: .random(in: 1 ... .max), low: .random(in: 1 ... .max)), sequence: 1,
                 acknowledged: 0))
-        request.context = RequestContext(name: "webhook:\(name)")
+        request.context = RequestContext(name: WebhookEventKey.senderPrefix + name)
         let result = await withUnsafeContinuation { continuation in
             _ = submit(request) { continuation.resume(returning: $0) }
         }
         guard case .accepted(let id) = try result.get() else { throw .internalError }
-        return Payload(#"{"id":\#(id)}"#)
+        return outcome.response ?? json(#"{"id":\#(id)}"#.utf8)
     }
 
     /// Returns an error if a client tries to send to a queue that is reserved for this webhook.
@@ -42,5 +53,21 @@ extension WebhookRoute {
                 .forbidden, "queue \"\(queue)\" accepts messages only from the webhook \(path) and operators")
         default: return nil
         }
+    }
+}
+
+extension GatewayConfiguration {
+    func webhook(_ name: String, of kind: String) -> WebhookRoute? {
+        webhooks.first { $0.kind.name == kind && $0.name == name }
+    }
+}
+
+extension HTTPAnswer {
+    init(_ response: WebhookRoute.Response) {
+        self.init(status: HTTPResponseStatus(statusCode: response.status), body: response.body)
+        type = response.headers.first { $0.name == "content-type" }?.value ?? "text/plain"
+        headers = response.headers.filter { $0.name != "content-type" }.map { ($0.name, $0.value) }
+        // A verification response repeats text from the URL, and the inspector shares this origin.
+        headers.append(("x-content-type-options", "nosniff"))
     }
 }
