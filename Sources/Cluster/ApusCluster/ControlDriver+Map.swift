@@ -18,7 +18,10 @@ extension ControlDriver {
         // Include the Raft configuration, because the map's voter list lags behind it.
         let members = Set(map.voters.voters + server.raft.configuration.voters).sorted()
         client.setVoters(members.map { ControlPeer(rawValue: $0.node.rawValue) })
-        transport.assumeIsolated { $0.learn(members: map.nodes.map(\.id)) }
+        // A voter also knows the IDs that were removed before the map recorded removals.
+        let isCovered = server.state.map.map { $0.version <= map.version } ?? false
+        let issued = max(map.highestRemovedNode, NodeID(rawValue: isCovered ? server.state.nodesIssued : 0))
+        transport.assumeIsolated { $0.learn(members: map.nodes.map(\.id), issued: issued) }
         for node in map.nodes where node.id != me { follow(node) }
         for node in addresses.keys.sorted() where map[node] == nil {
             addresses[node] = nil
@@ -35,6 +38,11 @@ extension ControlDriver {
         let record = PeerDirectory.Record(store: node.store, incarnation: node.disk.persisted)
         transport.assumeIsolated { $0.learn(node.id, record) }
         let text = node.profile.meshAddress
+        // A replacement often takes over the address of the lost node.
+        if node.liveness == .down, text == setup.registration.profile.meshAddress, !links.contains(node.id) {
+            addresses[node.id] = nil
+            return transport.assumeIsolated { $0.disconnect(node.id) }
+        }
         guard addresses[node.id] != text else { return }
         addresses[node.id] = text
         let address = MeshAddress(text)

@@ -217,6 +217,8 @@ struct HandshakeTests {
         #expect(Self.run(Self.identity(4), acceptorKnows: known).refusal == nil)
         known.learn(members: (1...3).map { NodeID(rawValue: $0) })
         #expect(Self.run(acceptorKnows: known).refusal == nil)
+        known.learn(members: (1...3).map { NodeID(rawValue: $0) }, issued: NodeID(rawValue: 4))
+        expect(Self.run(Self.identity(4), acceptorKnows: known), .removed, "node 4 was removed")
     }
 
     @Test("A node's connection to itself is rejected") func oneself() {

@@ -11,7 +11,7 @@ package enum MeshInput: Hashable, Sendable {
     /// Update a node's store and incarnation from the partition map.
     case learn(NodeID, PeerDirectory.Record)
     /// Set the cluster's members. Former members are rejected from now on.
-    case members([NodeID])
+    case members([NodeID], issued: NodeID? = nil)
     /// Adopt a new incarnation, and reconnect to all peers with it.
     case become(Incarnation)
     /// Pause or resume reading from a peer.
@@ -79,8 +79,8 @@ package struct MeshCore: Sendable {
         case .learn(let node, let record):
             directory.learn(node, record)
             closeOutdated(node, now)
-        case .members(let nodes):
-            directory.learn(members: nodes)
+        case .members(let nodes, let issued):
+            directory.learn(members: nodes, issued: issued)
             closeRemoved(now)
         case .become(let incarnation): become(incarnation, now)
         case .pauseReading(let node, let lane, let isPaused): pauseReading(node, lane, isPaused, now)

@@ -13,7 +13,7 @@ package struct PeerDirectory: Sendable {
     }
 
     private var records: [NodeID: Record] = [:]
-    /// The nodes in the latest map. `highest` is the largest node ID in any map so far.
+    /// The nodes in the latest map. `highest` is the largest node ID known to be assigned.
     private var members: Set<NodeID> = []
     private var highest = NodeID(rawValue: 0)
 
@@ -28,10 +28,10 @@ package struct PeerDirectory: Sendable {
         records[node] = record
     }
 
-    /// Sets the members from the partition map.
-    package mutating func learn(members nodes: some Sequence<NodeID>) {
+    /// Sets the members from the partition map. All IDs up to `issued` were assigned by the time of that map.
+    package mutating func learn(members nodes: some Sequence<NodeID>, issued: NodeID? = nil) {
         members = Set(nodes)
-        highest = max(highest, members.max() ?? highest)
+        highest = max(highest, issued ?? highest, members.max() ?? highest)
     }
 
     /// Returns whether the node was removed from the cluster. Its certificate remains valid, so only this

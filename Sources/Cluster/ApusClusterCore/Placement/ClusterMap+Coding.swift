@@ -11,6 +11,7 @@ extension ClusterMap: WireValue {
         nodes = try reader.values("nodes", limit: Self.nodesMax)
         partitions = try reader.values("partitions", limit: constants.ring.partitionCount)
         if constants.formats.hasAccess { access = try AccessTable(from: &reader) }
+        if formatVersion >= .v4 { highestRemovedNode = try NodeID(from: &reader) }
         if let breach = firstViolation() { throw .invalid(breach) }
     }
 
@@ -23,5 +24,6 @@ extension ClusterMap: WireValue {
         writer.values(nodes)
         writer.values(partitions)
         if constants.formats.hasAccess { access.encode(into: &writer) }
+        if formatVersion >= .v4 { highestRemovedNode.encode(into: &writer) }
     }
 }

@@ -43,6 +43,9 @@ package struct ClusterMap: Hashable, Sendable {
     package internal(set) var partitions: [PartitionState]
     /// The access tokens of clients and operators. Always empty if the map's format predates them.
     package internal(set) var access = AccessTable()
+    /// The highest ID of a node that was removed at format version 4 or later, or 0. Without it, a restarted
+    /// member could not distinguish that node from one that has just joined.
+    package internal(set) var highestRemovedNode: NodeID = NodeID(rawValue: 0)
 
     /// The newest formats that members may write and send. It never decreases.
     package var formatVersion: FormatVersion { constants.formats.version }
@@ -104,6 +107,10 @@ package struct ClusterMap: Hashable, Sendable {
             && partition.targets.allSatisfy { target in
                 partition.inSync.contains { $0.node == target && isLive($0) }
             }
+    }
+
+    mutating func noteRemoval(of node: NodeID) {
+        if formatVersion >= .v4 { highestRemovedNode = max(highestRemovedNode, node) }
     }
 
     /// Returns the node's index in `nodes`.

@@ -12,7 +12,7 @@ package struct ClusterState: Hashable, Sendable {
     /// The most recent audit entries, oldest first.
     package internal(set) var audit: [AuditEntry] = []
     /// The last node ID that was assigned.
-    var nodesIssued: UInt64 = 0
+    package internal(set) var nodesIssued: UInt64 = 0
     /// The safety rules that a test or simulation has disabled.
     package var disabled: DisabledRules = []
 

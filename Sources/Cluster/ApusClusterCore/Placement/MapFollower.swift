@@ -82,7 +82,9 @@ extension ClusterMap {
             } else {
                 nodes.insert(node, at: insertionIndex(of: node.id))
             }
-        case .left(let node): nodes.removeAll { $0.id == node }
+        case .left(let node):
+            nodes.removeAll { $0.id == node }
+            noteRemoval(of: node)
         case .partition(let id, let partition): partitions[Int(id.rawValue)] = partition
         case .access(let grant): access.add(grant)
         case .accessRevoked(let digest): access.remove(digest)

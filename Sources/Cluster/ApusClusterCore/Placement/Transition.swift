@@ -91,6 +91,7 @@ struct Transition {
         if haveSettingsChanged { changes.append(.settings(map.settings, map.settingsRevision)) }
         if haveVotersChanged { changes.append(.voters(map.voters)) }
         for node in Set(changedNodes).sorted() { changes.append(map[node].map { .node($0) } ?? .left(node)) }
+        for case .left(let node) in changes { map.noteRemoval(of: node) }
         for number in Set(changedPartitions).sorted() {
             changes.append(.partition(PartitionID(number), map.partitions[number]))
         }

@@ -107,7 +107,7 @@ package actor MeshTransport {
     package func learn(_ node: NodeID, _ record: PeerDirectory.Record) { handle(.learn(node, record)) }
 
     /// Sets the cluster's members. Former members are rejected from now on.
-    package func learn(members: [NodeID]) { handle(.members(members)) }
+    package func learn(members: [NodeID], issued: NodeID) { handle(.members(members, issued: issued)) }
 
     /// Adopts the incarnation that the control plane has issued, and reconnects so that every peer learns it
     /// (R8).
