@@ -16,8 +16,11 @@ import Darwin
 package final class ServerCertificate: ListenerCertificate {
     private struct Loaded {
         var context: NIOSSLContext
+        var start: Double
         var expiry: Double
         var stamps: [FileStamp?]
+        /// The time at which rejected files become valid.
+        var retryAt: Double = .infinity
     }
 
     private let chain: String
@@ -40,16 +43,25 @@ package final class ServerCertificate: ListenerCertificate {
             NIOSSLServerHandler(context: loaded.withLock { $0.context }), HandshakeDeadline(limit))
     }
 
-    /// Reloads the files if they have changed. Keeps the previous certificate if the new files are unusable.
-    package func renew(_ logger: Logger) {
+    /// Reloads the files if they have changed. Keeps the previous certificate if the new files are unusable,
+    /// expired or not valid yet. `now` is in seconds since 1970.
+    package func renew(_ logger: Logger, now: Double = Double(time(nil))) {
         let stamps = [FileStamp(chain), FileStamp(key)]
-        guard loaded.withLock({ $0.stamps }) != stamps else { return }
+        guard loaded.withLock({ $0.stamps != stamps || $0.retryAt <= now }) else { return }
+        var retryAt = Double.infinity
         do throws(UnusableCertificate) {
             let new = try Self.load(chain: chain, key: key)
+            guard now <= new.expiry else {
+                throw UnusableCertificate(description: "the certificate in \(chain) has expired")
+            }
+            guard new.start <= now else {
+                retryAt = new.start
+                throw UnusableCertificate(description: "the certificate in \(chain) is not valid yet")
+            }
             loaded.withLock { $0 = new }
             logger.notice("loaded a new certificate from \(chain) for new connections")
         } catch {
-            loaded.withLock { $0.stamps = stamps }
+            loaded.withLock { ($0.stamps, $0.retryAt) = (stamps, retryAt) }
             logger.warning("\(error); continuing with the previous certificate")
         }
     }
@@ -70,8 +82,11 @@ package final class ServerCertificate: ListenerCertificate {
             configuration.cipherSuites = "ECDHE+AESGCM:ECDHE+CHACHA20"
             // A client that never confirms the shutdown must not keep its connection or delay a stop.
             configuration.shutdownTimeout = .milliseconds(250)
+            // Clients need the leaf's issuer. They often replace the rest of the chain with their own roots.
+            let expiry = certificates.prefix(2).map(\.notValidAfter).min() ?? leaf.notValidAfter
             return Loaded(
-                context: try NIOSSLContext(configuration: configuration), expiry: Double(leaf.notValidAfter),
+                context: try NIOSSLContext(configuration: configuration), start: Double(leaf.notValidBefore),
+                expiry: Double(expiry),
                 stamps: stamps)
         } catch {
             throw UnusableCertificate(

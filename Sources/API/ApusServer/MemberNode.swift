@@ -194,8 +194,11 @@ package final class MemberNode: Sendable {
             let known = version
             let map = await member.control.maps.first { $0.version != known }
             version = map.version
-            do throws(MembershipError) { try administrator.directory.rememberPeers(of: map) } catch {
-                settings.logger.error("cannot store the voters' addresses: \(error)")
+            do throws(MembershipError) {
+                try administrator.directory.rememberPeers(of: map)
+                try administrator.directory.remember(map)
+            } catch {
+                settings.logger.error("cannot store the partition map: \(error)")
             }
         }
     }

@@ -37,12 +37,11 @@ struct StoreMetrics: Sendable {
                     Double(store.diskReserveBytes)),
             ]
         }
-        if let time = BackupTimeFile(directory: directory).time {
-            metrics.append(
-                NodeMetric(
-                    "apus_backup_last_success_timestamp_seconds", .gauge,
-                    "Time of this node's last successful backup, as a Unix timestamp.", time))
-        }
+        metrics.append(
+            NodeMetric(
+                "apus_backup_last_success_timestamp_seconds", .gauge,
+                "Time of this node's last successful backup, as a Unix timestamp, or 0 if there was none.",
+                BackupTimeFile(directory: directory).time ?? 0))
         return metrics
     }
 

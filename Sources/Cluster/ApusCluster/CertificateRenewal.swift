@@ -5,7 +5,7 @@ import ApusRuntime
 import Logging
 
 /// Renews this member's key and certificate. If this node holds the authority's key, it also issues renewed
-/// certificates to other members.
+/// certificates to other members. Every voter obtains that key, so a cluster with a majority can admit nodes.
 ///
 /// The connection authenticates the requester, so a member can only renew its own certificate. This actor
 /// does not run on the mesh event loop, because it blocks on disk I/O.
@@ -19,6 +19,7 @@ actor CertificateRenewal {
     /// The new key for which a certificate has been requested.
     private var nextKey: PrivateKey?
     private var task: Task<Void, any Error>?
+    private var authorityTask: Task<Void, any Error>?
     private var now: Timestamp { SystemClock().reading().wall }
 
     init(_ directory: MemberDirectory, _ transport: MeshTransport, maps: MapCache, logger: Logger) {
@@ -26,6 +27,7 @@ actor CertificateRenewal {
     }
 
     func start() {
+        authorityTask = Task { try await obtainAuthority() }
         task = Task {
             var pause = Duration.seconds(1)
             while true {
@@ -38,7 +40,33 @@ actor CertificateRenewal {
         }
     }
 
-    func stop() { task.take()?.cancel() }
+    func stop() {
+        task.take()?.cancel()
+        authorityTask.take()?.cancel()
+    }
+
+    private func obtainAuthority() async throws {
+        while !directory.admits, let me = directory.membership?.record.node {
+            if let map = maps.map, map.formatVersion >= .v4, map.voters.holds(me) {
+                for node in map.nodes where node.isUp && node.id != me {
+                    await send(ClusterFrames.authority, [], to: node.id)
+                }
+            }
+            try await Task.sleep(for: .milliseconds(250))
+        }
+    }
+
+    func receivedAuthority(_ frame: Frame, from node: NodeID) async {
+        guard task != nil else { return }
+        if frame.kind == ClusterFrames.authority {
+            guard maps.map?.voters.holds(node) == true, let own = directory.exportedAuthority else { return }
+            return await send(ClusterFrames.authorityAnswer, [own.key, own.certificate], to: node)
+        }
+        do {
+            let parts = try RenewalFrame.decode(frame.payload, count: 2)
+            try directory.importAuthority(key: parts[0], certificate: parts[1])
+        } catch { logger.error("cannot store the authority key from node \(node.rawValue): \(error)") }
+    }
 
     private func requestRenewalIfDue() async throws {
         guard let credentials = directory.membership?.credentials, let warning = credentials.warning(at: now)

@@ -9,6 +9,8 @@ enum ClusterFrames {
     static let gossip = FrameKind(rawValue: 20)
     static let formatStatus = FrameKind(rawValue: 21)
     static let replication = FrameKind(rawValue: 24)
+    static let release = FrameKind(rawValue: 28)
+    static let releaseAnswer = FrameKind(rawValue: 29)
     static let call = FrameKind(rawValue: 32)
     static let answer = FrameKind(rawValue: 33)
     static let messages = FrameKind(rawValue: 34)
@@ -17,6 +19,8 @@ enum ClusterFrames {
     static let snapshotAnswer = FrameKind(rawValue: 41)
     static let renewal = FrameKind(rawValue: 42)
     static let renewalAnswer = FrameKind(rawValue: 43)
+    static let authority = FrameKind(rawValue: 48)
+    static let authorityAnswer = FrameKind(rawValue: 49)
 
     static let entries: [FrameCatalog.Entry] = [
         FrameCatalog.Entry(controlRequest, "control.request", on: [.control]),
@@ -26,6 +30,8 @@ enum ClusterFrames {
         FrameCatalog.Entry(gossip, "gossip", on: [.control]),
         FrameCatalog.Entry(formatStatus, "format.status", on: [.control], since: 2),
         FrameCatalog.Entry(replication, "replication", on: [.data], mayBeLarge: true),
+        FrameCatalog.Entry(release, "release", on: [.data]),
+        FrameCatalog.Entry(releaseAnswer, "release.answer", on: [.data]),
         FrameCatalog.Entry(call, "call", on: [.data]),
         FrameCatalog.Entry(answer, "call.answer", on: [.data]),
         FrameCatalog.Entry(messages, "messages", on: [.data]),
@@ -34,5 +40,7 @@ enum ClusterFrames {
         FrameCatalog.Entry(snapshotAnswer, "snapshot.answer", on: [.bulk]),
         FrameCatalog.Entry(renewal, "renewal", on: [.bulk]),
         FrameCatalog.Entry(renewalAnswer, "renewal.answer", on: [.bulk]),
+        FrameCatalog.Entry(authority, "authority", on: [.bulk]),
+        FrameCatalog.Entry(authorityAnswer, "authority.answer", on: [.bulk]),
     ]
 }

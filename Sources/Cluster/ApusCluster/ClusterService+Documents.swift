@@ -13,21 +13,28 @@ extension ClusterService {
     package func busiest(limit: Int) async -> LoadDocument { await local.busiest(limit: limit) }
 
     package func metrics() async -> [NodeMetric] {
-        let partitions = maps.map?.partitions ?? []
-        let owned = partitions.count { $0.owner?.node == me }
-        let atRisk = maps.map.map { map in
-            map.partitions.count { $0.inSync.count(where: map.isLive) < map.settings.replicationFactor }
+        let map = maps.isConfirmed.load(ordering: .relaxed) ? maps.map : nil
+        func count(_ matches: (PartitionState, ClusterMap) -> Bool) -> Double {
+            guard let map else { return .nan }
+            return Double(map.partitions.count { matches($0, map) })
         }
+        let atRisk = count { $0.inSync.count(where: $1.isLive) < $1.settings.replicationFactor }
+        let owned = count { partition, _ in partition.owner?.node == me }
+        let unowned = count { partition, _ in partition.owner == nil }
         let failovers = LatencyMetric.failovers.metrics(maps.failovers.withLock { $0 })
         return await local.metrics() + failovers + [
             NodeMetric(
+                "apus_cluster_majority_reachable", .gauge,
+                "1 if this node reaches a majority of the voters. At 0, the partition gauges are NaN.",
+                map == nil ? 0 : 1),
+            NodeMetric(
                 "apus_partitions_at_risk", .gauge,
                 "Partitions in the cluster with fewer live in-sync replicas than required.",
-                Double(atRisk ?? 0)),
-            NodeMetric("apus_partitions_owned", .gauge, "Partitions that this node owns.", Double(owned)),
+                atRisk),
+            NodeMetric("apus_partitions_owned", .gauge, "Partitions that this node owns.", owned),
             NodeMetric(
                 "apus_partitions_without_owner", .gauge, "Partitions in the cluster that have no owner.",
-                Double(partitions.count { $0.owner == nil })),
+                unowned),
         ]
     }
 

@@ -109,7 +109,11 @@ package actor ControlDriver: ControlPlane {
 
     package func currentMap() -> ClusterMap? { client.map }
 
-    package func timeWithoutMajority() -> Duration? { client.isCutOff ? Self.tick * client.silentTicks : nil }
+    package func timeWithoutMajority() -> Duration? {
+        let silence = Self.tick * client.silentTicks
+        // Before registration, the map may come from this node's disk and can be of any age.
+        return client.isCutOff || client.instance == nil && silence >= .seconds(2) ? silence : nil
+    }
 
     /// Connects the failure detector, which supplies suspicions for the heartbeats and gossips this node's
     /// health.
@@ -208,6 +212,7 @@ package actor ControlDriver: ControlPlane {
         deliverLocalMessages()
         decide()
         maps.isCutOff.store(isCutOff, ordering: .relaxed)
+        maps.isConfirmed.store(client.instance != nil && !client.isCutOff, ordering: .relaxed)
         checkReadiness()
         reportFailovers()
     }

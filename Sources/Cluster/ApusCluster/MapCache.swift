@@ -22,6 +22,8 @@ package final class MapCache: Sendable {
     /// Whether this node can reach neither a majority of the voters nor the replicas needed to serve any
     /// partition.
     let isCutOff = Atomic<Bool>(false)
+    /// Whether this process is registered, and has recently reached a majority of the voters.
+    let isConfirmed: Atomic<Bool> = Atomic(false)
     /// Whether this node's replicas have been in sync at some time since the process started.
     let hasCaughtUp = Atomic<Bool>(false)
     /// The durations of the failovers in which this node became the new owner, by cause.

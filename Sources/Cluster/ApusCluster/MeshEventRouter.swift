@@ -137,6 +137,10 @@ final class MeshEventRouter: Sendable {
             drivers.exchange.assumeIsolated { $0.received(frame, from: peer.node) }
         case ClusterFrames.messages, ClusterFrames.messagesAnswer:
             drivers.carrier.assumeIsolated { $0.received(frame, from: peer.node) }
+        case ClusterFrames.release, ClusterFrames.releaseAnswer:
+            drivers.replicas.assumeIsolated { $0.receivedRelease(frame, from: peer.node) }
+        case ClusterFrames.authority, ClusterFrames.authorityAnswer:
+            Task { await drivers.renewal?.receivedAuthority(frame, from: peer.node) }
         case ClusterFrames.renewal, ClusterFrames.renewalAnswer:
             Task { await drivers.renewal?.received(frame, from: peer.node) }
         default: break

@@ -34,7 +34,7 @@ actor ReplicaLoop {
     let transport: MeshTransport
     let control: ControlDriver
     nonisolated let snapshots: SnapshotDriver
-    private let logger: Logger
+    let logger: Logger
     private let onFailure: @Sendable (MemberFailure) -> Void
     private let environment: MemberEnvironment
     /// The replicas, or nil before the process has registered and after it has stopped.
@@ -46,7 +46,8 @@ actor ReplicaLoop {
     /// The batches that the journal has not synced yet, with their submission times.
     private var unsynced: [(batch: UInt64, since: Duration)] = []
     private var tickedAt: Duration?
-    private var isOddTick = false
+    /// The number of ticks so far, which also identifies the latest release request.
+    private(set) var ticks: UInt64 = 0
     /// The responsiveness of the disk and the event loop.
     private(set) var health = HealthMeter()
     private var timer: MeshTimer?
@@ -175,9 +176,10 @@ actor ReplicaLoop {
         control.assumeIsolated { $0.note(health) }
         // Tick the replicas at half rate: there are hundreds of them, and their timeouts are hundreds of
         // milliseconds.
-        isOddTick.toggle()
-        if isOddTick { replication?.handleAll(.tick, now: now) }
+        ticks += 1
+        if !ticks.isMultiple(of: 2) { replication?.handleAll(.tick, now: now) }
         snapshots.assumeIsolated { $0.ticked() }
+        if ticks.isMultiple(of: Self.releaseTicks) { requestReleases() }
         finishRound()
     }
 

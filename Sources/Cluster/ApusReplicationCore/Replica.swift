@@ -138,6 +138,8 @@ package struct Replica: Sendable {
             installed(mark, epochs, epoch, &effects)
             beginIfGranted(now, &effects)
         case .snapshotEnded(let replica): snapshotEnded(replica, now)
+        case .releaseRequested: leader = nil
+        case .deletionStarted: (isInstalling, isProven) = (true, false)
         case .confirmRead(let id): confirmRead(id, now, &effects)
         case .tick: tick(now, &effects)
         case .flush: flush(now, &effects)

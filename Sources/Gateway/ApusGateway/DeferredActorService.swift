@@ -69,7 +69,13 @@ package final class DeferredActorService: ActorService {
         await service?.busiest(limit: limit) ?? LoadDocument()
     }
 
-    package func metrics() async -> [NodeMetric] { await service?.metrics() ?? [] }
+    package func metrics() async -> [NodeMetric] {
+        let member = NodeMetric(
+            "apus_cluster_member", .gauge,
+            "1 if this node has joined a cluster, and 0 while it waits to join.",
+            healthProblem?.is(.notMember) == true ? 0 : 1)
+        return (await service?.metrics() ?? []) + [member]
+    }
 
     package func list(
         kind: String?, after: ActorAddress?, limit: Int

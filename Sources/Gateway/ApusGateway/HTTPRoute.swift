@@ -304,6 +304,7 @@ extension ClusterOperation {
         case "move": .move
         case "drain": .drain
         case "leave": .leave
+        case "settings": .settings
         case "upgrade": .upgrade
         default: nil
         }

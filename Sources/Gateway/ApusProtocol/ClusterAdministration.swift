@@ -15,7 +15,7 @@ package enum ClusterOperation: Hashable, Sendable {
     /// Admits a new node, which authenticates with a join token instead of an access token.
     case admit
     case down, promote, move
-    case drain, leave
+    case drain, leave, settings
     /// Raises the cluster's format version.
     case upgrade
 }

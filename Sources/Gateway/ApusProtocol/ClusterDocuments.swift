@@ -8,14 +8,16 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var cluster: String?
     package var node: UInt64?
     package var store: String?
-    /// Whether this node bootstrapped the cluster, and therefore admits new nodes.
+    /// Whether this node holds the authority key, and therefore admits new nodes.
     package var founder: Bool?
     /// Present if the node cannot reach a majority of the voters, so that the other fields may be stale.
+    /// The counts of running nodes and of troubled partitions are then absent.
     package var isOutdated: Bool?
     package var leader: UInt64?
     package var mapVersion: UInt64?
     package var replicationFactor: Int?
     package var inSyncMin: Int?
+    package var voterTarget: Int?
     package var nodes: Int?
     package var nodesUp: Int?
     package var voters: [UInt64]?
@@ -25,6 +27,8 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var partitionsWithoutOwner: Int?
     /// The number of partitions without an available in-sync replica.
     package var partitionsOffline: Int?
+    /// The number of partitions that reject new data because a replica is low on disk space, if any.
+    package var partitionsLowOnDisk: Int?
     /// The cluster's active format version, which determines the formats that nodes store and send.
     package var formatVersion: Int?
     package var releases: [NodeRelease]?
@@ -52,7 +56,7 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
 package struct NodesDocument: Hashable, Sendable, Codable {
     package struct Node: Hashable, Sendable, Codable {
         package var node: UInt64
-        /// `joining`, `up` or `down`.
+        /// `joining`, `up` or `down`; `unknown` if the responding node cannot confirm its map.
         package var state: String
         package var draining: Bool
         package var since: String
@@ -111,7 +115,8 @@ package struct NodesDocument: Hashable, Sendable, Codable {
 package struct PartitionsDocument: Hashable, Sendable, Codable {
     package struct Partition: Hashable, Sendable, Codable {
         package var partition: UInt32
-        /// The most severe applicable state: `ok`, `atRisk`, `unowned` or `offline`.
+        /// The most severe applicable state: `ok`, `atRisk`, `unowned` or `offline`. It is `unknown` if the
+        /// responding node cannot confirm its map.
         package var state: String
         package var epoch: UInt64
         package var owner: UInt64?
@@ -184,6 +189,17 @@ package enum ClusterRequest {
             self.replicationFactor = replicationFactor
             self.inSyncMin = inSyncMin
             self.voters = voters
+        }
+    }
+
+    /// `POST /cluster/settings`. An absent member keeps its value.
+    package struct Settings: Hashable, Sendable, Codable {
+        package var replicationFactor: Int?
+        package var inSyncMin: Int?
+        package var voters: Int?
+
+        package init(replicationFactor: Int?, inSyncMin: Int?, voters: Int?) {
+            (self.replicationFactor, self.inSyncMin, self.voters) = (replicationFactor, inSyncMin, voters)
         }
     }
 

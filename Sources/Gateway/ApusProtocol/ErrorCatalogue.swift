@@ -283,7 +283,7 @@ extension ActorError.Code {
         "Create a new token with `apus cluster token`, and run the cluster's release.")
     /// This node does not hold the authority key, so it cannot issue join tokens or admit nodes.
     public static let notFounder = Self(
-        "cluster.not_founder", 409, "Send the command to the node that bootstrapped the cluster.")
+        "cluster.not_founder", 409, "Send the command to a voter.")
     /// The cluster has no node with this ID.
     public static let unknownNode = Self(
         "cluster.unknown_node", 404, "Find the ID with `apus cluster nodes`.")

@@ -76,7 +76,12 @@ struct SecureListenerTests {
                 HTTPCall("GET", "http://127.0.0.1:\(port)/healthz"))
         }
 
-        try put(second)
+        // The first renewal finds the certificate expired, and the second finds it not valid yet.
+        for days in [31.0, -1] {
+            try put(second)
+            certificate.renew(logger(), now: Date().timeIntervalSince1970 + days * 86_400)
+            #expect(try await isServed(port, trusting: first))
+        }
         certificate.renew(logger())
         #expect(try await isServed(port, trusting: second))
         #expect(try await !isServed(port, trusting: first))

@@ -84,7 +84,7 @@ export class ClusterPage extends View {
   #head({ cluster, nodes, partitions }, notice) {
     const up = nodes.filter(isWell).length
     const atRisk = partitions.filter(({ state }) => state === "atRisk").length
-    const away = partitions.filter(({ state }) => state !== "ok" && state !== "atRisk").length
+    const away = partitions.filter(({ state }) => state === "unowned" || state === "offline").length
     const isHealthy = up === nodes.length && atRisk + away === 0
     const all = several(nodes.length, "node")
     const isStale = this.#error || cluster.isOutdated

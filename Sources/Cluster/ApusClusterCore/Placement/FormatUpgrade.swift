@@ -83,14 +83,19 @@ package struct FormatUpgrade: Sendable {
     /// Sets the disk condition that this node reports with its status.
     package mutating func setLowOnDisk(_ isLow: Bool) { own.isLowOnDisk = isLow }
 
+    /// Returns the connected members that are low on disk space.
+    package func nodesLowOnDisk(in map: ClusterMap) -> [NodeID] {
+        map.nodes.filter {
+            if case .known(let status) = program(of: $0) { status.isLowOnDisk } else { false }
+        }.map(\.id)
+    }
+
     /// Returns the partitions that have a replica on a connected member that is low on disk space.
     package func partitionsLowOnDisk(in map: ClusterMap) -> Set<PartitionID> {
-        let low = map.nodes.filter {
-            if case .known(let status) = program(of: $0) { status.isLowOnDisk } else { false }
-        }
+        let low = nodesLowOnDisk(in: map)
         guard !low.isEmpty else { return [] }
         let indices = map.partitions.indices.filter { index in
-            low.contains { map.partitions[index].holds($0.id) }
+            low.contains { map.partitions[index].holds($0) }
         }
         return Set(indices.map { PartitionID($0) })
     }

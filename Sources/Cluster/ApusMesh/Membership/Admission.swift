@@ -3,7 +3,7 @@ import ApusClusterCore
 import ApusProtocol
 
 /// Admits new nodes and manages join tokens. It works only on a node that holds the cluster authority's key,
-/// normally the node that bootstrapped the cluster.
+/// which includes every voter.
 struct Admission: Sendable {
     let directory: MemberDirectory
     let control: any ControlPlane
@@ -122,19 +122,19 @@ struct Admission: Sendable {
 
     var notFounder: ActorError {
         get async {
-            // Node IDs start at 1, so node 1 bootstrapped the cluster.
-            let first = await control.currentMap()?[NodeID(rawValue: 1)]
-            let place = first.map { ", node 1 at \($0.profile.clientAddress)" } ?? ""
-            let advice =
-                first?.isUp == false || first == nil
-                ? """
-                start that node, or give its saved authority key to another node \
-                (docs/operating/backup.md)
-                """
-                : "send the command to that node"
+            // Before format version 4, only node 1, which bootstrapped the cluster, has the key.
+            let (map, me) = (await control.currentMap(), directory.membership?.record.node)
+            let voters = map.flatMap { $0.formatVersion >= .v4 ? $0.voters : nil }
+            let holder = map?.nodes.first {
+                $0.isUp && $0.id != me && ($0.id.rawValue == 1 || voters?.holds($0.id) == true)
+            }
+            let advice = holder.map {
+                "the key is on node \($0.id.rawValue) at \($0.profile.clientAddress): send the command to that node"
+            }
             return ActorError(
                 .notFounder,
-                "join tokens are managed by the node that bootstrapped the cluster\(place): \(advice)")
+                "this node needs the authority key to admit nodes; "
+                    + (advice ?? "start a node that has it, or add a saved key (docs/operating/backup.md)"))
         }
     }
 }

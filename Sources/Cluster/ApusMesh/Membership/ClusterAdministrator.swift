@@ -1,6 +1,7 @@
 import ApusBase
 import ApusClusterCore
 import ApusProtocol
+import ApusStorage
 import Foundation
 import Synchronization
 
@@ -132,6 +133,7 @@ package final class ClusterAdministrator: ClusterAdministration {
         case .move: return try Self.json(try await commands.move(try Self.read(body)))
         case .drain: return try Self.json(try await commands.drain(try Self.read(body)))
         case .leave: return try Self.json(try await commands.leave(try Self.read(body)))
+        case .settings: return try Self.json(try await commands.configure(try Self.read(body)))
         case .upgrade: return try Self.json(try await UpgradeCommand(control: control).perform())
         case .admit: return try Self.json(try await admit(try Self.read(body), admission))
         case .tokens: return try Self.json(try await tokens(admission))
@@ -165,12 +167,19 @@ package final class ClusterAdministrator: ClusterAdministration {
         }
         document.leader = await control.leader()?.rawValue
         document.describe(map)
+        document.message = map.onlyVoterWarning(at: now)
         if let upgrade = await control.formatUpgrade() {
             document.releases = map.nodes.map { ClusterDocument.NodeRelease($0.id, upgrade.program(of: $0)) }
+            let low = upgrade.nodesLowOnDisk(in: map).map { "node \($0.rawValue)" }.joined(separator: ", ")
+            if !low.isEmpty {
+                document.partitionsLowOnDisk = upgrade.partitionsLowOnDisk(in: map).count
+                document.message = "disk space is low on \(low); free or add space"
+            }
         }
-        document.message = map.onlyVoterWarning(at: now)
         if let time = await control.timeWithoutMajority() {
             document.isOutdated = true
+            (document.leader, document.nodesUp, document.partitionsAtRisk) = (nil, nil, nil)
+            (document.partitionsWithoutOwner, document.partitionsOffline) = (nil, nil)
             document.message =
                 """
                 this node has not reached a majority of the voters for \(time.components.seconds) s; this \
@@ -183,10 +192,15 @@ package final class ClusterAdministrator: ClusterAdministration {
     private func initialize(_ wanted: ClusterRequest.Initialize) throws(ActorError) {
         var founding = BootstrapOptions()
         founding.partitions = wanted.partitions ?? founding.partitions
-        founding.settings.replicationFactor =
-            wanted.replicationFactor ?? founding.settings.replicationFactor
-        founding.settings.inSyncMin = wanted.inSyncMin ?? founding.settings.inSyncMin
-        founding.settings.voterTarget = wanted.voters ?? founding.settings.voterTarget
+        // `found` reports an unreadable restore.
+        if let restored = try? StagedBackup(directory: directory.path).origin()?.settings {
+            founding.settings = founding.settings.applying(try Self.read(Payload(restored)))
+            founding.settings.inSyncMin = min(founding.settings.inSyncMin, wanted.replicationFactor ?? .max)
+        }
+        founding.settings = founding.settings.applying(
+            .init(
+                replicationFactor: wanted.replicationFactor, inSyncMin: wanted.inSyncMin,
+                voters: wanted.voters))
         do throws(MembershipError) { _ = try found(founding) } catch { throw ActorError(error) }
     }
 

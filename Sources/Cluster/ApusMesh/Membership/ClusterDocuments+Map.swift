@@ -9,6 +9,7 @@ extension ClusterDocument {
         formatVersion = Int(map.formatVersion.rawValue)
         replicationFactor = map.settings.replicationFactor
         inSyncMin = map.settings.inSyncMin
+        voterTarget = map.settings.voterTarget
         nodes = map.nodes.count
         nodesUp = map.nodes.count { $0.isUp }
         voters = map.voters.voters.map(\.node.rawValue)
@@ -78,5 +79,19 @@ extension PartitionsDocument {
         if map.isOffline(partition) { return "offline" }
         if partition.owner == nil { return "unowned" }
         return map.isAtRisk(partition) ? "atRisk" : "ok"
+    }
+}
+
+extension ClusterSettings {
+    /// Returns these settings with the specified values replaced.
+    func applying(_ wanted: ClusterRequest.Settings) -> ClusterSettings {
+        ClusterSettings(
+            replicationFactor: wanted.replicationFactor ?? replicationFactor,
+            inSyncMin: wanted.inSyncMin ?? inSyncMin, voterTarget: wanted.voters ?? voterTarget)
+    }
+
+    /// The JSON form, which backups store.
+    package var document: ClusterRequest.Settings {
+        .init(replicationFactor: replicationFactor, inSyncMin: inSyncMin, voters: voterTarget)
     }
 }

@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 import ApusProtocol
 
-/// Draining and removing nodes (`docs/operating/cluster.md`).
+/// Draining and removing nodes, and changing the replication settings (`docs/operating/cluster.md`).
 extension MapCommands {
     /// Starts or cancels draining a node. The controller moves a draining node's replicas elsewhere.
     func drain(_ wanted: ClusterRequest.Drain) async throws(ActorError) -> DoneDocument {
@@ -36,12 +36,47 @@ extension MapCommands {
         }
     }
 
+    /// Changes the replication settings. The controller then adds or removes replicas and voters.
+    func configure(_ wanted: ClusterRequest.Settings) async throws(ActorError) -> DoneDocument {
+        try await change { (map) throws(ActorError) in
+            let (old, new) = (map.settings, map.settings.applying(wanted))
+            guard new.isValid else { throw .invalidCommand(MemberDirectory.invalidSettingsMessage) }
+            let usable = map.nodes.count { $0.isUp && !$0.isDraining && $0.profile.weight > 0 }
+            guard new.replicationFactor <= max(usable, old.replicationFactor) else {
+                throw .refused(
+                    "\(usable) nodes cannot hold \(new.replicationFactor) replicas of a partition; add nodes first"
+                )
+            }
+            let blocked = map.partitions.count { $0.inSync.count(where: map.isLive) < new.inSyncMin }
+            guard new.inSyncMin <= old.inSyncMin || blocked == 0 else {
+                throw .refused(
+                    """
+                    \(blocked) partitions have fewer than \(new.inSyncMin) in-sync replicas and would stop \
+                    accepting writes; raise the replication factor first, and wait for the new replicas
+                    """)
+            }
+            return .propose(
+                .changeSettings(new, map.settingsRevision),
+                """
+                the replication factor is \(new.replicationFactor), the in-sync minimum \(new.inSyncMin), and \
+                the number of voters \(new.voterTarget); check the progress with `apus cluster show`
+                """)
+        }
+    }
+
     /// Removes a drained node from the cluster.
     func leave(_ wanted: ClusterRequest.Leave) async throws(ActorError) -> DoneDocument {
         let id = NodeID(rawValue: wanted.node)
         return try await change { (map) throws(ActorError) in
             guard let node = map[id] else { throw Self.unknown(id) }
             let held = map.partitions.count { $0.holds(id) || $0.targets.contains(id) }
+            if node.liveness == .down, held > 0 || map.voters.holds(id) {
+                throw .refused(
+                    """
+                    node \(id.rawValue) is down, and other nodes have not yet taken over all of its replicas and \
+                    its vote; join a replacement, and check `apus cluster partitions --troubled`
+                    """)
+            }
             guard held == 0 else {
                 throw .refused(
                     """

@@ -17,10 +17,20 @@ struct MapCommands: Sendable {
     }
 
     func nodes() async throws(ActorError) -> NodesDocument {
-        NodesDocument(try await map(), me: me, views: await control.views())
+        var document = NodesDocument(try await map(), me: me, views: await control.views())
+        if await control.timeWithoutMajority() != nil {
+            for index in document.nodes.indices { document.nodes[index].state = "unknown" }
+        }
+        return document
     }
 
-    func partitions() async throws(ActorError) -> PartitionsDocument { PartitionsDocument(try await map()) }
+    func partitions() async throws(ActorError) -> PartitionsDocument {
+        var document = PartitionsDocument(try await map())
+        if await control.timeWithoutMajority() != nil {
+            for index in document.partitions.indices { document.partitions[index].state = "unknown" }
+        }
+        return document
+    }
 
     /// Declares a node down at the operator's request. The controller then reassigns its partitions.
     func down(_ wanted: ClusterRequest.Down) async throws(ActorError) -> DoneDocument {
@@ -81,7 +91,9 @@ struct MapCommands: Sendable {
             }
             return .propose(
                 .forcePromote(id, partition.revision, to: node.instance, acceptsDataLoss: true),
-                "\(sentence); any acknowledged records that it was missing are lost")
+                "\(sentence); any acknowledged records that it was missing are lost, including deletions"
+                    + (partition.holds(target)
+                        ? "" : "; it was not a replica, so the partition may now be empty"))
         }
     }
 
@@ -143,7 +155,10 @@ struct MapCommands: Sendable {
             let command: Command
             let sentence: String
             switch try make(try await map()) {
-            case .done(let sentence): return DoneDocument(message: sentence)
+            case .done(let sentence):
+                // An unconfirmed map does not prove that the change is unnecessary.
+                guard await control.timeWithoutMajority() == nil else { throw .unknownOutcome }
+                return DoneDocument(message: sentence)
             case .propose(let made, let text): (command, sentence) = (made, text)
             }
             let outcome: Outcome?

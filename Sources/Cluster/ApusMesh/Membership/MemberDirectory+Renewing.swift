@@ -1,7 +1,7 @@
 import ApusBase
 import Synchronization
 
-/// Issuing and storing renewed certificates. Both methods block on disk I/O.
+/// Renewing certificates and sharing the authority. These methods block on disk I/O.
 extension MemberDirectory {
     /// Issues a member's next certificate, and first extends the authority's certificate if that is due. The
     /// caller must have authenticated `node` with its current certificate.
@@ -21,6 +21,27 @@ extension MemberDirectory {
             // node's clock.
             let issued = try authority.issue(to: node, for: request, at: authority.certificate.notBefore)
             return (issued, authority.certificate)
+        }
+    }
+
+    /// The authority's secret key in PEM and its certificate in DER, or nil if this node lacks the key.
+    package var exportedAuthority: (key: [UInt8], certificate: [UInt8])? {
+        guard let authority, let key = authority.key.pem else { return nil }
+        return (key, authority.certificate.der)
+    }
+
+    /// Stores another member's `exportedAuthority`, unless this node already has the key.
+    package func importAuthority(key: [UInt8], certificate: [UInt8]) throws(CertificateError) {
+        try state.withLock { (state) throws(CertificateError) in
+            guard state.authority == nil, let membership = state.membership else { return }
+            let authority = try ClusterAuthority(
+                cluster: membership.cluster, key: PrivateKey(pem: key),
+                certificate: Certificate(der: certificate))
+            guard membership.credentials.certificate.isSigned(by: authority.certificate) else {
+                throw .wrongAuthority
+            }
+            try authority.save(in: MemberFiles(path).cluster)
+            state.authority = authority
         }
     }
 

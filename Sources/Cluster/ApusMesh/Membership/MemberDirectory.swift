@@ -18,7 +18,7 @@ package final class MemberDirectory: Sendable {
 
     struct State {
         var membership: Membership?
-        /// The certificate authority. Only the bootstrap node has it, or a node with a saved copy of its key.
+        /// The certificate authority. The bootstrap node creates it, and each voter obtains a copy.
         var authority: ClusterAuthority?
         var tokens = JoinTokenTable()
         /// Whether a bootstrap or join is in progress.
@@ -58,7 +58,7 @@ package final class MemberDirectory: Sendable {
     package var membership: Membership? { state.withLock { $0.membership } }
 
     /// Whether this node can admit new nodes.
-    package var admits: Bool { state.withLock { $0.authority != nil } }
+    package var admits: Bool { authority != nil }
 
     /// The directory of the `ConsensusStore`. Its files exist once the node is a member. Open them without
     /// `creating`, so that their loss is detected.
@@ -79,6 +79,14 @@ package final class MemberDirectory: Sendable {
         }
     }
 
+    /// Saves the map for an offline recovery, unless this node has it in its control log. Blocks on disk I/O.
+    package func remember(_ map: ClusterMap) throws(MembershipError) {
+        guard let node = membership?.record.node, !map.voters.holds(node) else { return }
+        try stored { () throws(StoreError) in
+            try StoreFile.replace(MemberFiles(path).mapPath, with: MapUpdate.snapshot(map).encoded())
+        }
+    }
+
     // MARK: Join tokens
 
     /// Changes the join tokens and persists them. If it throws, the tokens are unchanged.
@@ -95,7 +103,17 @@ package final class MemberDirectory: Sendable {
     }
 
     var tokens: JoinTokenTable { state.withLock { $0.tokens } }
-    var authority: ClusterAuthority? { state.withLock { $0.authority } }
+
+    /// The authority. A saved key takes effect without a restart, which could cost the cluster its majority.
+    var authority: ClusterAuthority? {
+        state.withLock { state in
+            let files = MemberFiles(path)
+            if state.authority == nil, let membership = state.membership, files.holdsAuthority {
+                state.authority = try? files.authority(of: membership)
+            }
+            return state.authority
+        }
+    }
 }
 
 extension ClusterMap {

@@ -75,10 +75,12 @@ extension ClusterCommand {
 
     struct Leave: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Remove a drained node from the cluster.",
+            abstract: "Remove a drained or lost node from the cluster.",
             discussion: """
                 If the node is running, its process exits. Its data directory cannot be reused: to \
                 add the machine again, join it with an empty directory.
+
+                If the node is down, the command waits while other nodes take over its replicas.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -86,10 +88,39 @@ extension ClusterCommand {
         @Argument(help: "The node ID.")
         var node: UInt64
 
+        @Option(help: ArgumentHelp("Stop waiting after this many seconds.", valueName: "seconds"))
+        var timeout: UInt32 = 3_600
+
         func run() async throws {
             try await common.perform { connection in
-                try await common.done("/cluster/leave", ClusterRequest.Leave(node: node), connection)
+                let deadline = ContinuousClock.now + .seconds(timeout)
+                for attempt in 0... {
+                    do {
+                        return try await common.done(
+                            "/cluster/leave", ClusterRequest.Leave(node: node), connection)
+                    } catch {
+                        guard .now < deadline, try await isBeingReplaced(connection) else { throw error }
+                    }
+                    if attempt == 0 { Console.printError("waiting for other nodes to replace node \(node)") }
+                    try await Task.sleep(for: .milliseconds(500))
+                }
             }
+        }
+
+        /// Returns whether the node is down, and enough nodes remain to take over its replicas and its vote.
+        private func isBeingReplaced(_ connection: NodeConnection) async throws -> Bool {
+            let cluster: ClusterDocument = try connection.decode(from: await connection.get("/cluster"))
+            let nodes = try connection.decode(
+                NodesDocument.self, from: await connection.get("/cluster/nodes")
+            ).nodes
+            guard let lost = nodes.first(where: { $0.node == node && $0.state == "down" }) else {
+                return false
+            }
+            let voters =
+                lost.consensus == nil || lost.draining
+                ? 0 : min(cluster.voterTarget ?? 3, cluster.voters?.count ?? 0)
+            let usable = nodes.count { $0.state != "down" && !$0.draining }
+            return cluster.partitionsOffline == 0 && usable >= max(cluster.replicationFactor ?? 1, voters)
         }
     }
 }

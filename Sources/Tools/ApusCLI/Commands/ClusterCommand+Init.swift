@@ -14,6 +14,8 @@ extension ClusterCommand {
 
                 The number of partitions cannot be changed later. Use 256 for up to about 16 nodes, \
                 1024 for 64 nodes, and 4096 for 256 nodes.
+
+                On a restored directory, the defaults are the settings of the original cluster.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -99,7 +101,7 @@ extension ClusterCommand {
             abstract: "Add a node to an existing cluster.",
             discussion: """
                 Specify the joining node (--node) and the seed by their client addresses. The seed \
-                must be the node that bootstrapped the cluster. You can safely repeat a join that \
+                must be the node that issued the join token. You can safely repeat a join that \
                 timed out.
                 """)
 

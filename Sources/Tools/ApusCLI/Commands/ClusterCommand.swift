@@ -18,7 +18,7 @@ struct ClusterCommand: AsyncParsableCommand {
             """,
         subcommands: [
             Show.self, Init.self, Join.self, TokenCommand.self, Nodes.self, Partitions.self, Promote.self,
-            Move.self, Drain.self, Leave.self, Upgrade.self,
+            Move.self, Drain.self, Leave.self, Configure.self, Upgrade.self,
         ])
 
     struct Show: AsyncParsableCommand {
@@ -42,6 +42,7 @@ struct ClusterCommand: AsyncParsableCommand {
             abstract: "List the cluster's nodes.",
             discussion: """
                 STATE is the status recorded by the control plane: joining, up or down.
+                It is unknown if the node that you queried cannot reach a majority of the voters.
                 GOSSIP is the view of the node that you queried, and is only a hint:
                   alive        the node responds
                   suspect      it missed a probe and can still refute the suspicion
@@ -71,6 +72,7 @@ struct ClusterCommand: AsyncParsableCommand {
                   unowned  no node is serving the partition at the moment
                   offline  no in-sync replica is available; wait for one to return, or use
                            `apus cluster promote`
+                  unknown  the node that you queried cannot reach a majority of the voters
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -148,6 +150,34 @@ struct ClusterCommand: AsyncParsableCommand {
                     partition: partition, node: node, acceptDataLoss: acceptDataLoss ? true : nil)
                 try await common.done("/cluster/promote", request, connection)
             }
+        }
+    }
+
+    struct Configure: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Change the replication settings of a running cluster.")
+
+        @OptionGroup var common: CommonOptions
+
+        @Option(help: "The number of replicas of each partition.")
+        var replicationFactor: Int?
+
+        @Option(help: "The minimum number of in-sync replicas required to accept writes.")
+        var inSyncMin: Int?
+
+        @Option(help: "The number of voters in the control plane: 1, 3 or 5.")
+        var voters: Int?
+
+        func validate() throws {
+            guard replicationFactor != nil || inSyncMin != nil || voters != nil else {
+                throw ValidationError("specify --replication-factor, --in-sync-min or --voters")
+            }
+        }
+
+        func run() async throws {
+            let request = ClusterRequest.Settings(
+                replicationFactor: replicationFactor, inSyncMin: inSyncMin, voters: voters)
+            try await common.perform { try await common.done("/cluster/settings", request, $0) }
         }
     }
 

@@ -9,6 +9,7 @@ extension NodeConnection {
     func members() async throws -> [NodeConnection] {
         let cluster: ClusterDocument = try decode(from: await get("/cluster"))
         guard cluster.member else { return [self] }
+        guard cluster.isOutdated != true else { throw OperatorFailure.ended(ClusterText.unknownState) }
         let members: NodesDocument = try decode(from: await get("/cluster/nodes"))
         return try members.nodes.filter { $0.state == "up" }.compactMap { member in
             guard let other = NodeLocation(argument: member.clientAddress) else { return nil }

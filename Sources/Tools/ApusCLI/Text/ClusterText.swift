@@ -2,6 +2,9 @@ import ApusProtocol
 
 /// Formats cluster information for the terminal.
 package enum ClusterText {
+    static let unknownState: String =
+        "the cluster's state is unknown, because this node cannot reach a majority of the voters"
+
     package static func show(_ cluster: ClusterDocument, _ style: Style) -> [String] {
         let message = cluster.message.map { Phrases.oneLine($0) }
         guard cluster.member else { return [message ?? "the node is not a member of a cluster"] }
@@ -15,9 +18,10 @@ package enum ClusterText {
         line("this node", cluster.node.map { "\($0)\(part)" })
         line("leader", cluster.leader.map { "node \($0)" })
         line("voters", cluster.voters.map { numbers($0) })
-        if let nodes = cluster.nodes, let up = cluster.nodesUp {
-            var text = up == nodes ? "\(nodes), all up" : "\(nodes), \(up) up"
-            if cluster.isOutdated == true { text += " at last contact" }
+        if let nodes = cluster.nodes, cluster.isOutdated == true {
+            line("nodes", style(.yellow, "\(nodes), state unknown"))
+        } else if let nodes = cluster.nodes, let up = cluster.nodesUp {
+            let text = up == nodes ? "\(nodes), all up" : "\(nodes), \(up) up"
             line("nodes", up == nodes ? text : style(.yellow, text))
         }
         line("replicas", cluster.replicationFactor.map { "\($0) per partition" })
@@ -54,7 +58,11 @@ package enum ClusterText {
     }
 
     private static func problems(of cluster: ClusterDocument, _ style: Style) -> String {
+        guard cluster.isOutdated != true else { return ", " + style(.yellow, "state unknown") }
         var parts: [String] = []
+        if let count = cluster.partitionsLowOnDisk, count > 0 {
+            parts.append(style(.red, "\(count) rejecting new data"))
+        }
         if let count = cluster.partitionsOffline, count > 0 { parts.append(style(.red, "\(count) offline")) }
         if let count = cluster.partitionsWithoutOwner, count > 0 {
             parts.append(style(.yellow, "\(count) without an owner"))
@@ -63,7 +71,7 @@ package enum ClusterText {
             parts.append(style(.yellow, "\(count) under-replicated"))
         }
         if parts.isEmpty {
-            return cluster.partitionsOffline == nil || cluster.isOutdated == true ? "" : ", all healthy"
+            return cluster.partitionsOffline == nil ? "" : ", all healthy"
         }
         return ", " + parts.joined(separator: ", ")
     }
@@ -88,7 +96,7 @@ package enum ClusterText {
                 .init(Phrases.oneLine(node.clientAddress)), .init(Phrases.oneLine(node.meshAddress)),
             ])
         }
-        return table.lines(style)
+        return table.lines(style) + (document.nodes.first?.state == "unknown" ? [unknownState] : [])
     }
 
     /// The node's gossip state, as seen by the queried node.
@@ -120,10 +128,12 @@ package enum ClusterText {
             let isThere = node.map { (partition.inSync + partition.learners).contains($0) } ?? true
             return isThere && (!onlyTroubled || partition.state != "ok")
         }
+        let notes = document.partitions.first?.state == "unknown" ? [unknownState] : []
         guard !shown.isEmpty else {
+            let isHealthy = onlyTroubled && document.partitions.allSatisfy { $0.state == "ok" }
             return [
-                onlyTroubled ? "all \(document.partitions.count) partitions are ok" : "no matching partitions"
-            ]
+                isHealthy ? "all \(document.partitions.count) partitions are ok" : "no matching partitions"
+            ] + notes
         }
         var table = TextTable([
             ("PARTITION", .right), ("STATE", .left), ("EPOCH", .right), ("OWNER", .right),
@@ -140,7 +150,7 @@ package enum ClusterText {
                 .init(losses == 0 ? "" : "data loss accepted \(losses) times", .red),
             ])
         }
-        return table.lines(style)
+        return table.lines(style) + notes
     }
 
     private static func colour(ofPartition state: String) -> Style.Colour? {

@@ -13,6 +13,7 @@ struct MemberFiles {
     let data: String
     var cluster: String { data + "/cluster" }
     var control: String { data + "/control" }
+    var mapPath: String { cluster + "/map" }
     private var memberPath: String { cluster + "/member" }
     private var peersPath: String { cluster + "/peers" }
     private var tokensPath: String { cluster + "/tokens" }

@@ -82,14 +82,20 @@ package struct ClusterAuthority: Sendable {
     /// Writes `authority.key` (mode 600) and `authority.pem` into the directory.
     package func save(in directory: String) throws(CertificateError) {
         guard let secret = key.pem else { throw .last("writing the authority's key") }
-        try CredentialFile.replace(directory + "/authority.key", with: secret, .secret)
+        // The key is written last, because its presence implies that the certificate exists.
         try CredentialFile.replace(directory + "/authority.pem", with: certificate.pem, .open)
+        try CredentialFile.replace(directory + "/authority.key", with: secret, .secret)
     }
 
     package init(cluster: ClusterID, directory: String) throws(CertificateError) {
-        self.cluster = cluster
-        key = try PrivateKey(pem: CredentialFile.read(directory + "/authority.key", .secret))
-        certificate = try Certificate(pem: CredentialFile.read(directory + "/authority.pem", .open))
+        try self.init(
+            cluster: cluster,
+            key: PrivateKey(pem: CredentialFile.read(directory + "/authority.key", .secret)),
+            certificate: Certificate(pem: CredentialFile.read(directory + "/authority.pem", .open)))
+    }
+
+    init(cluster: ClusterID, key: PrivateKey, certificate: Certificate) throws(CertificateError) {
         try key.check(belongsTo: certificate)
+        (self.cluster, self.key, self.certificate) = (cluster, key, certificate)
     }
 }

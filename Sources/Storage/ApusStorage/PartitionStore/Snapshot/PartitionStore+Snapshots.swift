@@ -84,6 +84,31 @@ extension PartitionStore {
             queue: snapshots.queue)
     }
 
+    /// Deletes a partition's log and state store atomically, by installing an empty snapshot. Do not append to
+    /// the partition until `reply` is called, on a store thread.
+    /// - Returns: false, without a reply, if a backup or a snapshot transfer is using the partition.
+    package func deleteReplica(
+        of partition: PartitionID, reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void
+    ) -> Bool {
+        let bytes = applier.template
+        let header = SnapshotHeader(
+            id: snapshots.number(), partition: partition, epoch: Epoch(rawValue: 0), mark: .origin, time: 0,
+            epochs: [], tableFormat: tableFormat, byteCount: bytes.count, chunkBytes: bytes.count)
+        guard snapshots.pins.oldestPinned[partition] == nil,
+            let writer = try? importSnapshot(header, replacingDamaged: true)
+        else { return false }
+        var hash = SnapshotHash(header)
+        hash.add(bytes)
+        writer.write(SnapshotChunk(index: 0, hash: hash.value, bytes: bytes)) { result in
+            if case .failure(let error) = result {
+                reply(.failure(error))
+            } else {
+                writer.install(reply: reply)
+            }
+        }
+        return true
+    }
+
     /// Retains a partition's records after `position`, so that a replica can catch up from the journal.
     package func pinJournal(of partition: PartitionID, after position: LogPosition) -> JournalPin {
         snapshots.pins.pin(partition, after: position)

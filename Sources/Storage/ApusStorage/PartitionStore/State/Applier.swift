@@ -270,7 +270,7 @@ final class Applier: Sendable {
 
     /// Installs a snapshot whose reset the journal has committed.
     private func replace(_ index: Int, _ reset: LogReset) throws(StoreError) {
-        try tables[index].replace(from: incoming, image: reset.image)
+        try tables[index].replace(from: incoming, image: reset.image, isEmpty: reset.mark.position == .zero)
         progress.withLock { progress in
             progress.applied[index] = reset.mark.position
             progress.synced[index] = reset.mark.position

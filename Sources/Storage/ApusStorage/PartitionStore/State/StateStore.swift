@@ -257,15 +257,16 @@ final class StateStore: Sendable {
         }
     }
 
-    /// Replaces the state store with a received snapshot.
-    func replace(from incoming: IncomingSnapshots, image: UInt64) throws(StoreError) {
+    /// Replaces the state store with a received snapshot. An empty snapshot leaves no file.
+    func replace(from incoming: IncomingSnapshots, image: UInt64, isEmpty: Bool) throws(StoreError) {
         try contents.withLock { (contents) throws(StoreError) in
             contents.image?.invalidate()
             contents.image = nil
             contents.counts = nil
             close(&contents)
             try incoming.moveIntoPlace(partition, image: image)
-            contents.isPresent = true
+            if isEmpty { try StoreFile.remove(path) }
+            contents.isPresent = !isEmpty
             contents.isNameUnsynced = false
         }
     }
