@@ -240,6 +240,7 @@ let package = Package(
             dependencies: [
                 "ApusActorCore", "ApusBase", "ApusClient", "ApusClientTLS", "ApusCrypto", "ApusProtocol",
                 "ApusStorage", "ApusTransport", "ApusWorkflowCore", "CApusTemplate", argumentParser, nioHTTP1,
+                "ApusMesh",
                 .target(name: "ApusHTTP", condition: .when(traits: ["TLS"])),
             ], path: "Sources/Tools/ApusCLI", swiftSettings: settings),
         .executableTarget(

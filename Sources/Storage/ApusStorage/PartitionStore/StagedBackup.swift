@@ -3,7 +3,7 @@ import Foundation
 
 /// A backup's state stores, staged in `restore/` until the empty data directory is formatted.
 ///
-/// The `ring` file is written last and deleted first, so a partly prepared restore is ignored. The state
+/// The file `restore.incomplete` exists until staging ends, and prevents a node from starting. The state
 /// stores are hard-linked into place before the identity is written. Nothing modifies them until then, so an
 /// interrupted attempt can be repeated.
 package struct StagedBackup {
@@ -13,13 +13,20 @@ package struct StagedBackup {
         /// effects.
         package var cluster: ClusterID
         package var ring: HashRing
+        /// The cluster's replication settings as JSON, if they are known.
+        package var settings: [UInt8]?
 
-        package init(cluster: ClusterID, ring: HashRing) { (self.cluster, self.ring) = (cluster, ring) }
+        package init(cluster: ClusterID, ring: HashRing, settings: [UInt8]? = nil) {
+            (self.cluster, self.ring, self.settings) = (cluster, ring, settings)
+        }
     }
 
     private let data: String
     private var folder: String { data + "/restore" }
     private var ringPath: String { folder + "/ring" }
+    private var settingsPath: String { folder + "/settings" }
+    private var markerPath: String { data + "/restore.incomplete" }
+    private var downloadPath: String { data + "/restore.download" }
     /// Where a single node stores its access tokens. A cluster is bootstrapped with the tokens found there.
     private var accessPath: String { data + "/access" }
 
@@ -36,27 +43,33 @@ package struct StagedBackup {
         }
     }
 
-    /// Creates a temporary directory inside the data directory, unless the data directory is in use.
+    /// Begins a restore, unless the data directory is in use, and returns a temporary directory inside it. No
+    /// node starts on the data directory until `prepare` succeeds.
     package func makeDownloadDirectory() throws(StoreError) -> String {
         try StoreFile.createDirectory(data)
         let lock = try DirectoryLock(directory: data)
         defer { lock.release() }
-        try requireEmpty()
-        let path = data + "/restore.download"
+        try markIncomplete()
+        let path = downloadPath
         // An interrupted restore may have left files.
         try? FileManager.default.removeItem(atPath: path)
         try StoreFile.createDirectory(path, syncName: false)
         return path
     }
 
-    private func requireEmpty() throws(StoreError) {
+    private func markIncomplete() throws(StoreError) {
         let identity = try PartitionStore.storedIdentity(in: data)
         let isUsed = try PartitionStore.holdsRecords(in: data)
         // The remains of an interrupted restore may be overwritten.
         let isAttempt = identity.map { $0.role == .member && $0.incarnation.rawValue == 0 } ?? true
-        guard identity == nil && !isUsed || isAttempt && StoreFile.exists(ringPath) else {
+        guard
+            identity == nil && !isUsed
+                || isAttempt && [ringPath, markerPath].contains(where: StoreFile.exists)
+        else {
             throw .configuration("\(data) is not empty: restore a backup into an empty directory")
         }
+        StoreFile.close(try StoreFile.open(markerPath, O_WRONLY | O_CREAT | O_CLOEXEC, operation: "creating"))
+        try StoreFile.syncDirectory(data)
     }
 
     /// Stages a backup in an empty data directory.
@@ -71,11 +84,11 @@ package struct StagedBackup {
         try StoreFile.createDirectory(data)
         let lock = try DirectoryLock(directory: data)
         defer { lock.release() }
-        try requireEmpty()
+        try markIncomplete()
         try remove()
         try StoreFile.createDirectory(folder)
         for (partition, source) in tables.sorted(by: { $0.key < $1.key }) {
-            let path = folder + "/" + StateStore.name(of: partition) + ".db"
+            let path = path(of: partition)
             do {
                 if moving {
                     try FileManager.default.moveItem(atPath: source, toPath: path)
@@ -85,8 +98,14 @@ package struct StagedBackup {
             } catch {
                 throw .io(operation: "copying", path: source, reason: error.localizedDescription)
             }
-            try Self.resetEpoch(path)
         }
+        var messages = MessageNumbers()
+        for partition in tables.keys { try messages.readOutbox(of: partition, at: path(of: partition)) }
+        for partition in tables.keys.sorted() {
+            try messages.alignInbox(of: partition, at: path(of: partition))
+            try Self.resetEpoch(path(of: partition))
+        }
+        if let settings = origin.settings { try StoreFile.replace(settingsPath, with: settings) }
         try StoreFile.syncDirectory(folder)
         // An interrupted restore of another backup may have left its tokens.
         try StoreFile.remove(accessPath)
@@ -96,7 +115,12 @@ package struct StagedBackup {
         let seed = StoreID(high: ring.seed.0, low: ring.seed.1)
         try StoreFile.replace(
             ringPath, with: Array("\(ring.partitionCount) \(seed) \(cluster)\n".utf8))
+        try StoreFile.remove(markerPath)
+        try StoreFile.syncDirectory(data)
     }
+
+    /// Returns the path of a partition's staged state store.
+    func path(of partition: PartitionID) -> String { folder + "/" + StateStore.name(of: partition) + ".db" }
 
     /// Resets a restored file's epoch, which is meaningful only in the cluster that wrote it.
     private static func resetEpoch(_ path: String) throws(StoreError) {
@@ -115,14 +139,23 @@ package struct StagedBackup {
     }
 
     /// Returns the staged backup's cluster and hash ring, or nil if no backup is staged.
+    /// - Throws: `.configuration` if a restore has begun but not finished.
     package func origin() throws(StoreError) -> Origin? {
+        // The `apus` tool of an earlier release writes no marker.
+        let hasLeftovers =
+            [folder, downloadPath].contains(where: StoreFile.exists)
+            && ![ringPath, StoreOpener.identityPath(in: data)].contains(where: StoreFile.exists)
+        guard !StoreFile.exists(markerPath), !hasLeftovers else {
+            throw .configuration(
+                "the restore into \(data) has not finished: run the restore again, or empty the directory")
+        }
         guard let bytes = try StoreFile.read(ringPath) else { return nil }
         let words = String(decoding: bytes, as: UTF8.self).split { $0.isWhitespace }
         guard words.count == 3, let cluster = ClusterID(String(words[2])), let count = Int(words[0]),
             let seed = StoreID(String(words[1])),
             let ring = HashRing(partitionCount: count, seed: (seed.high, seed.low))
         else { throw .damaged(what: ringPath, detail: "expected a partition count, a seed and a cluster ID") }
-        return Origin(cluster: cluster, ring: ring)
+        return Origin(cluster: cluster, ring: ring, settings: try StoreFile.read(settingsPath))
     }
 
     /// The access token file of the backup; nil if there is nothing to restore, or the backup has none.

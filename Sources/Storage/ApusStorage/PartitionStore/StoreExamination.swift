@@ -19,6 +19,8 @@ package struct StoreExamination: Sendable {
     package private(set) var hasNewerFormat = false
     /// A description of each problem found.
     package private(set) var faults: [String] = []
+    /// The intact partitions, including empty ones.
+    package private(set) var replicas: [PartitionID: OfflineReplica] = [:]
 
     private let directory: String
     private let scratch: String
@@ -51,18 +53,26 @@ package struct StoreExamination: Sendable {
                 if try PartitionStore.holdsRecords(in: directory), !found.restores {
                     throw .damaged(what: directory, detail: "the identity file is missing")
                 }
+                let staged = StagedBackup(directory: directory)
+                for number in 0..<(try staged.origin()?.ring.partitionCount ?? 0) {
+                    try found.add(PartitionID(number), at: staged.path(of: PartitionID(number)))
+                }
             }
             return
         }
-        var applied = [LogEnd](repeating: .empty, count: identity.ring.partitionCount)
-        for number in applied.indices {
-            try recordingFaults { (found) throws(StoreError) in
-                applied[number] = try found.examine(PartitionID(number)) ?? .empty
-            }
+        for partition in (0..<identity.ring.partitionCount).map({ PartitionID($0) }) {
+            let path = directory + "/parts/" + StateStore.name(of: partition) + "/state.db"
+            try recordingFaults { (found) throws(StoreError) in try found.add(partition, at: path) }
         }
+        guard !hasNewerFormat else { return }
         // After an interrupted installation, the journal is ahead of the state store until the next start.
-        guard !isInterrupted, !hasNewerFormat else { return }
-        try recordingFaults { (found) throws(StoreError) in try found.examineJournal(identity, applied) }
+        let installing = incoming.filter { !$0.hasSuffix(".new") }.compactMap { Int($0.prefix(4), radix: 16) }
+        try recordingFaults { (found) throws(StoreError) in try found.examineJournal(identity, installing) }
+    }
+
+    private mutating func add(_ partition: PartitionID, at path: String) throws(StoreError) {
+        let applied = try examine(partition, at: path) ?? .empty
+        replicas[partition] = OfflineReplica(path: path, applied: applied, version: identity?.markedVersion)
     }
 
     /// Runs a check and records its failure in `faults`. Rethrows errors that only prevent the examination.
@@ -80,8 +90,7 @@ package struct StoreExamination: Sendable {
     }
 
     /// - Returns: the partition's last applied record, or nil if it has no state store.
-    private mutating func examine(_ partition: PartitionID) throws(StoreError) -> LogEnd? {
-        let path = directory + "/parts/" + StateStore.name(of: partition) + "/state.db"
+    private mutating func examine(_ partition: PartitionID, at path: String) throws(StoreError) -> LogEnd? {
         guard StoreFile.exists(path) else { return nil }
         tables += 1
         tableBytes += Self.size(path) + Self.size(path + "-wal")
@@ -120,7 +129,7 @@ package struct StoreExamination: Sendable {
     }
 
     private mutating func examineJournal(
-        _ identity: StoreIdentity, _ applied: [LogEnd]
+        _ identity: StoreIdentity, _ installing: [Int]
     ) throws(StoreError) {
         let lane = directory + "/lanes/0/"
         for name in ["journal.db", "journal.db-wal", "witness"] where StoreFile.exists(lane + name) {
@@ -130,9 +139,17 @@ package struct StoreExamination: Sendable {
         var configuration = StoreConfiguration(directory: scratch)
         configuration.partitionCount = identity.ring.partitionCount
         configuration.isReplicated = identity.role == .member
+        let applied = (0..<identity.ring.partitionCount).map { replicas[PartitionID($0)]?.end }
+        let skipped = Set(installing + applied.indices.filter { applied[$0] == nil })
         let journal = try RecoveredJournal.read(
-            directory: scratch, configuration: configuration, applied: applied)
-        unapplied = journal.unapplied.reduce(0) { $0 + $1.count }
+            directory: scratch, configuration: configuration, applied: applied.map { $0 ?? .empty },
+            skipping: skipped)
+        for number in applied.indices where !skipped.contains(number) {
+            unapplied += journal.unapplied[number].count
+            replicas[PartitionID(number)]?.unapplied = journal.unapplied[number]
+            replicas[PartitionID(number)]?.end = journal.ends[number]
+            replicas[PartitionID(number)]?.hasJournal = true
+        }
     }
 
     private func copy(_ path: String, to copy: String) throws(StoreError) {

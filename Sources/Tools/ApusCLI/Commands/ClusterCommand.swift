@@ -18,7 +18,7 @@ struct ClusterCommand: AsyncParsableCommand {
             """,
         subcommands: [
             Show.self, Init.self, Join.self, TokenCommand.self, Nodes.self, Partitions.self, Promote.self,
-            Move.self, Drain.self, Leave.self, Configure.self, Upgrade.self,
+            Move.self, Drain.self, Leave.self, Configure.self, Upgrade.self, Recover.self,
         ])
 
     struct Show: AsyncParsableCommand {

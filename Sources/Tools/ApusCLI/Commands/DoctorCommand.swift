@@ -27,7 +27,9 @@ struct DoctorCommand: ParsableCommand {
         }
         guard let identity = found.identity else {
             guard found.faults.isEmpty else {
-                return found.faults + ["Keep this directory, and start the node with an empty one."]
+                return found.faults + [
+                    "A node cannot start with this directory; see docs/operating/recovery.md."
+                ]
             }
             return [
                 found.restores

@@ -115,7 +115,7 @@ struct ChainVerifier {
     }
 
     /// Checks that nothing is missing at either end of the journal. Call it after the last row.
-    func finish(witness: Witness) throws(StoreError) {
+    func finish(witness: Witness, skipping skipped: Set<Int> = []) throws(StoreError) {
         if let lastRow, lastRow.oldest != oldestSequence {
             throw corruptionError("it starts at row \(oldestSequence) instead of \(lastRow.oldest)")
         }
@@ -126,7 +126,7 @@ struct ChainVerifier {
         if lastSequence == witness.sequence, lastHash != witness.hash {
             throw corruptionError("its last row \(lastSequence) is not the one that was acknowledged")
         }
-        for index in chains.indices { try finish(index, chains[index]) }
+        for index in chains.indices where !skipped.contains(index) { try finish(index, chains[index]) }
     }
 
     private func finish(_ index: Int, _ chain: Chain) throws(StoreError) {

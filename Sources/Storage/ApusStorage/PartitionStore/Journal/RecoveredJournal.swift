@@ -39,9 +39,10 @@ struct RecoveredJournal {
     }
 
     /// Reads the whole journal, and verifies it against its checksums, the witness and `applied`, which holds
-    /// the last applied record of each partition.
+    /// the last applied record of each partition. The `skipped` partitions have no usable state store.
     static func read(
-        directory: String, configuration: StoreConfiguration, applied: [LogEnd]
+        directory: String, configuration: StoreConfiguration, applied: [LogEnd],
+        skipping skipped: Set<Int> = []
     ) throws(StoreError) -> RecoveredJournal {
         let witness = try readWitness(directory + "/witness")
         let database = try open(directory: directory, configuration: configuration)
@@ -58,7 +59,7 @@ struct RecoveredJournal {
             }
         }
         let verifier = reading.verifier
-        try verifier.finish(witness: witness)
+        try verifier.finish(witness: witness, skipping: skipped)
         for partition in applied.indices {
             reading.index.finishRecovery(
                 partition, end: verifier.end(of: partition).position, applied: applied[partition].epoch)
@@ -67,7 +68,8 @@ struct RecoveredJournal {
             database: database, sequence: verifier.lastSequence, hash: verifier.lastHash,
             oldest: verifier.oldestSequence, retention: reading.retention,
             ends: applied.indices.map { verifier.end(of: $0) }, unapplied: reading.unapplied,
-            index: reading.index, logs: configuration.isReplicated ? reading.logs(applied: applied) : [])
+            index: reading.index,
+            logs: configuration.isReplicated && skipped.isEmpty ? reading.logs(applied: applied) : [])
     }
 
     /// The state accumulated while reading the rows in order.

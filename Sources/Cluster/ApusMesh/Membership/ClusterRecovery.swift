@@ -1,0 +1,158 @@
+import ApusBase
+import ApusClusterCore
+import ApusProtocol
+import ApusStorage
+import Foundation
+
+/// Assembles the data of a new cluster from the directories that survive a lost majority. It locks those
+/// directories, and does not change them.
+///
+/// The result is a staged backup. Bootstrapping from it creates a new certificate authority, so members of the old
+/// cluster cannot connect.
+package struct ClusterRecovery: Sendable {
+    /// The quality of the best copy of a partition.
+    package enum Condition: Sendable, CaseIterable {
+        /// In sync according to the newest surviving map.
+        case complete
+        /// Possibly without some acknowledged records.
+        case stale
+        case missing
+    }
+
+    /// The best copy of a partition.
+    package struct Choice: Sendable {
+        package var condition: Condition
+        package var replica: OfflineReplica?
+    }
+
+    /// One choice for each partition, in order.
+    package private(set) var choices: [Choice] = []
+    /// The damage that was found. Damaged files are not used.
+    package private(set) var warnings: [String] = []
+    private var origin: StagedBackup.Origin?
+    private var accessTokens: [UInt8]?
+    private var map: ClusterMap?
+    private var locks: [DirectoryLock] = []
+
+    /// Examines the directories of stopped members, and of backups that are restored but not yet started.
+    package init(directories: [String]) throws(StoreError) {
+        var sources: [StoreExamination] = []
+        for directory in directories { sources.append(try examine(directory)) }
+        if let map {
+            // Clusters that were restored from each other share their ID, but no disks.
+            for (directory, source) in zip(directories, sources) {
+                guard let identity = source.identity, map[identity.node]?.store != identity.store else {
+                    continue
+                }
+                throw .configuration(
+                    "\(directory) is not a member according to the newest partition map: omit it")
+            }
+            origin?.settings = try? Array(JSONEncoder().encode(map.settings.document))
+            accessTokens = map.access.encoded()
+        } else {
+            warnings.append("no partition map survives; check the new cluster's settings and access tokens")
+        }
+        choices = (0..<(origin?.ring.partitionCount ?? 0)).map { choose(PartitionID($0), from: sources) }
+    }
+
+    /// Stages the chosen copies in an empty data directory.
+    package func write(to directory: String) throws(StoreError) {
+        guard let origin else { throw .configuration("specify at least one data directory") }
+        let staged = StagedBackup(directory: directory)
+        let scratch = try staged.makeDownloadDirectory()
+        defer { try? FileManager.default.removeItem(atPath: scratch) }
+        var files: [PartitionID: String] = [:]
+        for (number, choice) in choices.enumerated() {
+            guard let replica = choice.replica, replica.end.position > .zero else { continue }
+            let path = "\(scratch)/\(number).db"
+            try replica.export(to: path)
+            files[PartitionID(number)] = path
+        }
+        try staged.prepare(origin, files, accessTokens: accessTokens, moving: true)
+    }
+
+    private mutating func examine(_ directory: String) throws(StoreError) -> StoreExamination {
+        let (found, staged) = (try StoreExamination(of: directory), StagedBackup(directory: directory))
+        locks.append(try DirectoryLock(directory: directory))
+        guard !found.hasNewerFormat else { throw .unknownFormat(what: directory, detail: found.faults[0]) }
+        let member = found.identity.map { StagedBackup.Origin(cluster: $0.cluster, ring: $0.ring) }
+        guard let own = try staged.origin() ?? member else {
+            throw .configuration(
+                found.faults.first ?? "\(directory) contains no node's data and no restored backup")
+        }
+        if let origin, origin.cluster != own.cluster || origin.ring != own.ring {
+            throw .configuration("\(directory) belongs to cluster \(own.cluster), not to \(origin.cluster)")
+        }
+        if origin?.settings == nil { origin = own }
+        accessTokens = try staged.accessTokens() ?? accessTokens
+        warnings += found.faults
+        guard let identity = found.identity, identity.role == .member else { return found }
+        if let bytes = try StoreFile.read(MemberFiles(directory).mapPath),
+            case .snapshot(let saved)? = try? MapUpdate.decode(bytes)
+        {
+            consider(saved)
+        }
+        do { consider(try Self.replayControlLog(in: directory, of: identity)) } catch {
+            warnings.append("cannot read the control log in \(directory): \(error)")
+        }
+        return found
+    }
+
+    private mutating func consider(_ other: ClusterMap?) {
+        if let other, map.map({ $0.version < other.version }) ?? true { map = other }
+    }
+
+    /// Includes uncommitted entries. That is safe, because an owner already waits for a replica when it proposes to
+    /// add it to the in-sync set (R3).
+    private static func replayControlLog(
+        in directory: String, of identity: StoreIdentity
+    ) throws -> ClusterMap? {
+        // Opening the log writes to it.
+        let copy = NSTemporaryDirectory() + "apus-control-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: copy) }
+        try FileManager.default.copyItem(atPath: MemberFiles(directory).control, toPath: copy)
+        let replica = ReplicaID(node: identity.node, store: identity.store)
+        let log = try ConsensusStore.open(directory: copy, replica: replica).state
+        guard !log.snapshot.state.isEmpty else { return nil }
+        var state = try ClusterState.decode(log.snapshot.state)
+        for entry in log.entries {
+            guard case .command(let bytes) = entry.payload else { continue }
+            _ = state.apply(try ClusterEntry.decode(bytes), at: entry.index)
+        }
+        return state.map
+    }
+
+    private func choose(_ partition: PartitionID, from sources: [StoreExamination]) -> Choice {
+        var (inSync, others, restored) = ([OfflineReplica](), [OfflineReplica](), [OfflineReplica]())
+        for source in sources {
+            guard let replica = source.replicas[partition] else { continue }
+            guard let identity = source.identity else {
+                restored.append(replica)
+                continue
+            }
+            if let state = map?[partition], replica.hasJournal, replica.end.epoch <= state.epoch,
+                state.inSync.contains(ReplicaID(node: identity.node, store: identity.store))
+            {
+                inSync.append(replica)
+            } else if replica.end.position > .zero {
+                others.append(replica)
+            }
+        }
+        var choice = Choice(
+            condition: inSync.isEmpty ? (others.isEmpty ? .missing : .stale) : .complete,
+            replica: (inSync.isEmpty ? others : inSync).max {
+                ($0.end.epoch, $0.end.position) < ($1.end.epoch, $1.end.position)
+            })
+        // A backup has no epochs, but only committed records. If it is ahead of an in-sync replica, the cluster
+        // continued without the survivors.
+        for backup in restored {
+            if let end = choice.replica?.end,
+                (end.time, end.position) >= (backup.end.time, backup.end.position)
+            {
+                continue
+            }
+            choice = Choice(condition: .stale, replica: backup)
+        }
+        return choice
+    }
+}

@@ -1,0 +1,61 @@
+import ApusBase
+
+/// Aligns the message numbers of restored partitions that are not from the same moment.
+///
+/// A sender that is older than its receiver reuses numbers that the receiver has seen, so the receiver would drop
+/// new messages as duplicates. A consistent backup is not changed. `OutboxCore` and `InboxCore` define the items.
+struct MessageNumbers {
+    /// The last number of each sender's streams. A stream ID is a direction and the other partition.
+    private var sent: [PartitionID: [[UInt8]: UInt64]] = [:]
+
+    mutating func readOutbox(of partition: PartitionID, at path: String) throws(StoreError) {
+        for item in try Self.items(.outbox, at: path) where item.id.count == 13 {
+            let number = Self.bigEndian(item.id[5...])
+            // Items are sorted, and item 0 stores the number of the last deleted message.
+            sent[partition, default: [:]][Array(item.id[..<5])] =
+                number > 0 ? number : try Self.watermark(item, path)
+        }
+    }
+
+    /// Lowers each inbox watermark to its sender's last number. Read all outboxes first.
+    func alignInbox(of partition: PartitionID, at path: String) throws(StoreError) {
+        let receiver = [24, 16, 8, 0].map { (shift: UInt32) in
+            UInt8(truncatingIfNeeded: partition.rawValue >> shift)
+        }
+        var statements: [String] = []
+        for item in try Self.items(.inbox, at: path) where item.id.count == 5 {
+            let sender = PartitionID(rawValue: UInt32(Self.bigEndian(item.id[1...])))
+            let last = sent[sender]?[[item.id[0]] + receiver] ?? 0
+            guard try Self.watermark(item, path) > last else { continue }
+            var writer = ByteWriter()
+            writer.byte(item.body[0])
+            writer.varint(last)
+            statements.append(
+                """
+                UPDATE item SET body = \(Self.literal(writer.bytes)) WHERE actor = \(ActorID.partition.rawValue) \
+                AND space = \(ItemSpace.inbox.rawValue) AND id = \(Self.literal(item.id));
+                """)
+        }
+        guard !statements.isEmpty else { return }
+        do {
+            try Connection(path: path, create: false).execute("BEGIN; \(statements.joined()) COMMIT")
+        } catch { throw StoreError(error, what: path, path: path) }
+    }
+
+    private static func items(_ space: ItemSpace, at path: String) throws(StoreError) -> [StoredItem] {
+        try StateFile(path: path, what: path, isImmutable: true).items(of: .partition, space: space)
+    }
+
+    private static func watermark(_ item: StoredItem, _ path: String) throws(StoreError) -> UInt64 {
+        var reader = ByteReader(Array(item.body.dropFirst()))
+        do { return try reader.varint() } catch { throw .damaged(what: path, detail: "\(error)") }
+    }
+
+    private static func bigEndian(_ bytes: ArraySlice<UInt8>) -> UInt64 {
+        bytes.reduce(0) { $0 << 8 | UInt64($1) }
+    }
+
+    private static func literal(_ bytes: [UInt8]) -> String {
+        "x'" + bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() + "'"
+    }
+}

@@ -1,0 +1,42 @@
+import ApusBase
+import Foundation
+
+/// An intact copy of one partition in the directory of a stopped node, or in a staged backup.
+package struct OfflineReplica: Sendable {
+    /// The last record, in the journal or else in the state store.
+    package var end: LogEnd
+    /// Whether the journal was verified. Otherwise, acknowledged records may be missing.
+    package var hasJournal: Bool = false
+    var unapplied: [SealedRecord] = []
+    private let applied: LogEnd
+    private let path: String
+    private let version: FormatVersion?
+
+    init(path: String, applied: LogEnd, version: FormatVersion?) {
+        (self.path, self.applied, self.version, end) = (path, applied, version, applied)
+    }
+
+    /// Writes a new state store that includes all records, without changing the original. As in a failover,
+    /// records with an unknown outcome take effect.
+    package func export(to target: String) throws(StoreError) {
+        if StoreFile.exists(path) {
+            for suffix in ["", "-wal"] where StoreFile.exists(path + suffix) {
+                do { try FileManager.default.copyItem(atPath: path + suffix, toPath: target + suffix) } catch
+                {
+                    throw .io(operation: "copying", path: path, reason: error.localizedDescription)
+                }
+            }
+        } else {
+            try StoreFile.replace(target, with: try StateFile.template(scratch: target))
+        }
+        try replay(into: StateFile(path: target, what: path))
+        try StagedBackup.check(target, position: end.position, hash: end.hash)
+    }
+
+    private func replay(into file: StateFile) throws(StoreError) {
+        guard file.applied == applied else { throw .locked(directory: StoreFile.parent(of: path)) }
+        if let version { try file.raiseVersion(to: Int(version.rawValue)) }
+        if !unapplied.isEmpty { try file.apply(unapplied) }
+        try file.checkpoint(emptying: true)
+    }
+}
