@@ -15,6 +15,7 @@ tests:
       - { series: 'apus_step_failures_total{job="apus", instance="a:7420"}', values: 0+10x60 }
       - { series: 'apus_messages_undelivered_total{job="apus", instance="a:7420"}', values: 2x60 }
       - { series: 'apus_disk_free_bytes{job="apus", instance="a:7420"}', values: 50x60 }
+      - { series: 'apus_disk_reserve_bytes{job="apus", instance="a:7420"}', values: 5x60 }
       - { series: 'apus_disk_size_bytes{job="apus", instance="a:7420"}', values: 100x60 }
       # The test begins in 1970.
       - { series: 'apus_certificate_expiry_timestamp_seconds{job="apus", instance="a:7420", certificate="mesh"}', values: 9999999x60 }
@@ -47,6 +48,7 @@ tests:
       - { series: 'apus_step_failures_total{job="apus", instance="b:7420"}', values: 0+90x60 }
       - { series: 'apus_messages_undelivered_total{job="apus", instance="b:7420"}', values: 0+1x60 }
       - { series: 'apus_disk_free_bytes{job="apus", instance="b:7420"}', values: 9x60 }
+      - { series: 'apus_disk_reserve_bytes{job="apus", instance="b:7420"}', values: 5x60 }
       - { series: 'apus_disk_size_bytes{job="apus", instance="b:7420"}', values: 100x60 }
       - { series: 'apus_certificate_expiry_timestamp_seconds{job="apus", instance="b:7420", certificate="clients"}', values: 900000x60 }
       - { series: 'apus_backup_last_success_timestamp_seconds{job="apus", instance="b:7420"}', values: -200000x60 }
@@ -98,7 +100,7 @@ tests:
         alertname: ApusDiskFull
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: page }
-            exp_annotations: { summary: "the disk of b:7420 has less than 10% free space" }
+            exp_annotations: { summary: "the disk of b:7420 is almost full" }
       - eval_time: 20m
         alertname: ApusCertificateEnds
         exp_alerts:
@@ -120,6 +122,63 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: apus }
             exp_annotations: { summary: "7 partitions are under-replicated" }
+  - name: ApusMajorityLost
+    interval: 1m
+    input_series:
+      - { series: 'apus_cluster_majority_reachable{job="apus", instance="a:7420"}', values: 1x20 0x200 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusMajorityLost }
+      - eval_time: 130m
+        alertname: ApusMajorityLost
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 cannot reach a majority of the voters" }
+  - name: ApusNodeNotMember
+    interval: 1m
+    input_series:
+      - { series: 'apus_cluster_member{job="apus", instance="a:7420"}', values: 1x20 0x200 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusNodeNotMember }
+      - eval_time: 130m
+        alertname: ApusNodeNotMember
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a:7420 has not joined the cluster" }
+  - name: ApusDiskLow
+    interval: 1m
+    input_series:
+      - { series: 'apus_disk_free_bytes{job="apus", instance="a:7420"}', values: 50x20 24x200 }
+      - { series: 'apus_disk_reserve_bytes{job="apus", instance="a:7420"}', values: 10x220 }
+      - { series: 'apus_disk_size_bytes{job="apus", instance="a:7420"}', values: 100x220 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusDiskLow }
+      - eval_time: 130m
+        alertname: ApusDiskLow
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "the disk of a:7420 is approaching the reserve at which writes are rejected" }
+  - name: ApusCertificateEndsSoon
+    interval: 1m
+    input_series:
+      - { series: 'apus_certificate_expiry_timestamp_seconds{job="apus", instance="a:7420"}', values: 175000x220 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusCertificateEndsSoon }
+      - eval_time: 130m
+        alertname: ApusCertificateEndsSoon
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "a certificate of a:7420 expires within two days" }
+  - name: ApusBackupMissing
+    interval: 1m
+    input_series:
+      - { series: 'apus_backup_last_success_timestamp_seconds{job="apus", instance="a:7420"}', values: 0x220 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ApusBackupMissing }
+      - eval_time: 130m
+        alertname: ApusBackupMissing
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus }
+            exp_annotations: { summary: "no backup has ever succeeded" }
   - name: apus_commit_lag_seconds rises after 20 minutes
     interval: 1m
     input_series:

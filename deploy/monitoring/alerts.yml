@@ -9,6 +9,18 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} is not responding"
+      - alert: ApusMajorityLost
+        expr: apus_cluster_majority_reachable == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach a majority of the voters"
+      - alert: ApusNodeNotMember
+        expr: apus_cluster_member == 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has not joined the cluster"
       - alert: ApusPartitionsWithoutOwner
         expr: max by (job) (apus_partitions_without_owner) > 0
         for: 1m
@@ -68,20 +80,38 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "messages between actors at {{ $labels.instance }} could not be delivered"
+      - alert: ApusDiskLow
+        expr: apus_disk_free_bytes < apus_disk_reserve_bytes + 0.15 * apus_disk_size_bytes
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "the disk of {{ $labels.instance }} is approaching the reserve at which writes are rejected"
       - alert: ApusDiskFull
-        expr: apus_disk_free_bytes < 0.1 * apus_disk_size_bytes
-        for: 5m
+        expr: apus_disk_free_bytes < apus_disk_reserve_bytes + 0.05 * apus_disk_size_bytes
+        for: 1m
         labels: { severity: page }
         annotations:
-          summary: "the disk of {{ $labels.instance }} has less than 10% free space"
+          summary: "the disk of {{ $labels.instance }} is almost full"
       - alert: ApusCertificateEnds
         expr: apus_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "the certificate of {{ $labels.instance }} for {{ $labels.certificate }} expires within two weeks"
+      - alert: ApusCertificateEndsSoon
+        expr: apus_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "a certificate of {{ $labels.instance }} expires within two days"
+      - alert: ApusBackupMissing
+        expr: max by (job) (apus_backup_last_success_timestamp_seconds) == 0
+        for: 2h
+        labels: { severity: page }
+        annotations:
+          summary: "no backup has ever succeeded"
       - alert: ApusBackupOld
-        expr: time() - apus_backup_last_success_timestamp_seconds > 2 * 86400
+        expr: time() - (apus_backup_last_success_timestamp_seconds != 0) > 2 * 86400
         for: 10m
         labels: { severity: ticket }
         annotations:

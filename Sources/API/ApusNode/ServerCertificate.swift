@@ -43,9 +43,11 @@ package final class ServerCertificate: ListenerCertificate {
             NIOSSLServerHandler(context: loaded.withLock { $0.context }), HandshakeDeadline(limit))
     }
 
+    package func renew(_ logger: Logger) { renew(logger, now: Double(time(nil))) }
+
     /// Reloads the files if they have changed. Keeps the previous certificate if the new files are unusable,
     /// expired or not valid yet. `now` is in seconds since 1970.
-    package func renew(_ logger: Logger, now: Double = Double(time(nil))) {
+    package func renew(_ logger: Logger, now: Double) {
         let stamps = [FileStamp(chain), FileStamp(key)]
         guard loaded.withLock({ $0.stamps != stamps || $0.retryAt <= now }) else { return }
         var retryAt = Double.infinity

@@ -144,6 +144,27 @@ import Testing
         #expect(epochStartMark(failed) == Self.mark(3))
     }
 
+    @Test("R21: a former replica is deleted only if no append has followed its request")
+    func release() {
+        var replica = follower()
+        func mayDelete(after event: ReplicaEvent) -> Bool {
+            for event in [event, .persisted(ticket: .max)] { _ = replica.handle(event, now: 1) }
+            return replica.mayDelete(releasedIn: Self.epoch)
+        }
+        let owner = Self.instance(1)
+        let moved = PartitionConfiguration(
+            epoch: Self.epoch, revision: 99, owner: owner, inSync: [owner.replica])
+        let events: [ReplicaEvent] = [
+            .releaseRequested, .configured(moved), Self.append(after: 3, count: 0), .releaseRequested,
+        ]
+        let verdicts = events.map(mayDelete)
+        #expect(verdicts == [false, true, false, true])
+        #expect(!replica.mayDelete(releasedIn: Epoch(rawValue: 2)))
+        _ = replica.handle(.deletionStarted, now: 1)
+        let effects = replica.handle(Self.append(after: 3, count: 1), now: 1)
+        #expect(effects.isEmpty)
+    }
+
     @Test("R13: a diverged replica starts no epoch, and reports the conflict")
     func divergedReplicaStartsNoEpochAndReportsConflict() {
         var replica = follower()

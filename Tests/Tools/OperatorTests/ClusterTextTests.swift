@@ -19,8 +19,8 @@ import Testing
         document.partitions = 256
         let outdated = ClusterText.show(document, .plain)
         #expect(
-            outdated.contains("nodes       3, all up at last contact")
-                && outdated.contains("partitions  256"))
+            outdated.contains("nodes       3, state unknown")
+                && outdated.contains("partitions  256, state unknown"))
         document = ClusterDocument(member: true)
         (document.cluster, document.node, document.founder, document.leader) = ("c-1", 1, true, 2)
         (document.voters, document.nodes, document.nodesUp) = ([1, 2, 3], 4, 3)

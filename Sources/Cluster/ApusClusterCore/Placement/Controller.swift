@@ -98,7 +98,7 @@ package struct Controller: Sendable {
     ///   - unfit: The nodes that should not own partitions at the moment.
     ///   - delaying: The owners whose handovers are waiting for long-running steps.
     ///   - reports: Returns the known log ends of a partition's replicas. Promotion is safe without them (R1,
-    ///     R4).
+    ///     R4). Only simulations pass them: in production, the new owner compares the logs itself (R20).
     /// - Returns: The actions, or an empty array if this voter is not the leader.
     package mutating func tick(
         _ map: ClusterMap, group: Group, isLeader: Bool, evidence: [NodeID: Evidence] = [:],

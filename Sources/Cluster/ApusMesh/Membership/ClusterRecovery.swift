@@ -68,7 +68,9 @@ package struct ClusterRecovery: Sendable {
             try replica.export(to: path)
             files[PartitionID(number)] = path
         }
-        try staged.prepare(origin, files, accessTokens: accessTokens, moving: true)
+        try staged.prepare(
+            origin, files, accessTokens: accessTokens, moving: true,
+            restartsRetention: choices.contains { $0.condition == .stale })
     }
 
     private mutating func examine(_ directory: String) throws(StoreError) -> StoreExamination {

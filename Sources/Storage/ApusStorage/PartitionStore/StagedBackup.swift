@@ -78,8 +78,11 @@ package struct StagedBackup {
     ///   - tables: the state store file of each non-empty partition.
     ///   - accessTokens: the contents of the access token file.
     ///   - moving: whether to move the files instead of copying them.
+    ///   - restartsRetention: whether retention periods start again. Otherwise, actors from an old backup would
+    ///     expire immediately.
     package func prepare(
-        _ origin: Origin, _ tables: [PartitionID: String], accessTokens: [UInt8]? = nil, moving: Bool = false
+        _ origin: Origin, _ tables: [PartitionID: String], accessTokens: [UInt8]? = nil, moving: Bool = false,
+        restartsRetention: Bool = true
     ) throws(StoreError) {
         try StoreFile.createDirectory(data)
         let lock = try DirectoryLock(directory: data)
@@ -103,7 +106,7 @@ package struct StagedBackup {
         for partition in tables.keys { try messages.readOutbox(of: partition, at: path(of: partition)) }
         for partition in tables.keys.sorted() {
             try messages.alignInbox(of: partition, at: path(of: partition))
-            try Self.resetEpoch(path(of: partition))
+            try Self.resetEpoch(path(of: partition), restartsRetention: restartsRetention)
         }
         if let settings = origin.settings { try StoreFile.replace(settingsPath, with: settings) }
         try StoreFile.syncDirectory(folder)
@@ -123,13 +126,14 @@ package struct StagedBackup {
     func path(of partition: PartitionID) -> String { folder + "/" + StateStore.name(of: partition) + ".db" }
 
     /// Resets a restored file's epoch, which is meaningful only in the cluster that wrote it.
-    private static func resetEpoch(_ path: String) throws(StoreError) {
+    private static func resetEpoch(_ path: String, restartsRetention: Bool) throws(StoreError) {
         do {
             let connection = try Connection(path: path, create: false)
             try connection.execute("UPDATE meta SET appliedEpoch = 0")
-            // Restart retention periods. Otherwise, actors from an old backup would expire immediately.
             let (owner, space) = (ActorID.partition.rawValue, ItemSpace.retention.rawValue)
-            try connection.execute("DELETE FROM item WHERE actor = \(owner) AND space = \(space)")
+            if restartsRetention {
+                try connection.execute("DELETE FROM item WHERE actor = \(owner) AND space = \(space)")
+            }
             _ = try connection.checkpoint()
         } catch { throw StoreError(error, what: path, path: path) }
         for suffix in ["-wal", "-shm"] { try StoreFile.remove(path + suffix) }

@@ -77,6 +77,7 @@ final class Deployment {
     }
 
     var nodes: [Int] { Array(slots.indices) }
+    var directories: [String] { slots.map(\.directory) }
     var isCluster: Bool { slots.count > 1 }
     var partitionCount: Int { isCluster ? Self.clusterPartitions : 256 }
     /// The client ports of the running nodes.
@@ -110,20 +111,33 @@ final class Deployment {
     /// Starts all nodes on new data directories, and bootstraps the cluster if there are several.
     /// - Parameter restored: a directory from `apus backup restore`, for the first node.
     func bootstrap(from restored: String? = nil) async throws {
-        struct Created: Decodable { var token: String }
         await crash(nodes)
         for node in nodes { slots[node].directory = (node == 0 ? restored : nil) ?? newPath() }
         try await start(nodes)
         guard case .member(let founder) = slots[0].running?.process else { return }
+        // A restored cluster keeps its settings.
         let options = #"{"partitions":\#(Self.clusterPartitions),"replicationFactor":3}"#
-        _ = try await founder.administrator.perform(.initialize, Payload(options))
-        for slot in slots.dropFirst() {
-            guard case .member(let node) = slot.running?.process else { continue }
-            let created = try await founder.administrator.perform(.createToken, Payload("{}"))
-            let token = try JSONDecoder().decode(Created.self, from: Data(created.bytes)).token
-            _ = try await node.administrator.join("127.0.0.1:\(founder.port)", with: JoinToken(text: token))
-        }
+        _ = try await founder.administrator.perform(.initialize, Payload(restored == nil ? options : "{}"))
+        for node in nodes.dropFirst() { try await join(node, through: 0) }
         try await awaitReplicas()
+    }
+
+    /// Discards a member's data directory, and joins an empty one at the same addresses.
+    func replace(_ node: Int) async throws {
+        await crash([node])
+        slots[node].directory = newPath()
+        try await start([node])
+        try await join(node, through: (node + 1) % slots.count)
+    }
+
+    private func join(_ node: Int, through seed: Int) async throws {
+        struct Created: Decodable { var token: String }
+        guard case .member(let node) = slots[node].running?.process,
+            case .member(let seed) = slots[seed].running?.process
+        else { return }
+        let created = try await seed.administrator.perform(.createToken, Payload("{}"))
+        let token = try JSONDecoder().decode(Created.self, from: Data(created.bytes)).token
+        _ = try await node.administrator.join("127.0.0.1:\(seed.port)", with: JoinToken(text: token))
     }
 
     /// Starts each of the given nodes that is not running.

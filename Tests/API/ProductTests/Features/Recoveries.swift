@@ -1,0 +1,30 @@
+/// `apus cluster recover` from one surviving member, which must lose nothing. The reference run skips it.
+struct Recoveries: Feature {
+    enum Operation: Codable { case loseMajority(survivor: Int) }
+
+    private var hasRecovered: Bool = false
+
+    static var targets: [String] { [ActorKeys.deployment] }
+    static var usage: FeatureUsage { .expensive }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        .loseMajority(survivor: dice.number(0...2))
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let (world, deployment) = (actor.world, actor.deployment)
+        guard case .loseMajority(let survivor) = operation, deployment.isCluster, !world.isReference,
+            !hasRecovered
+        else { return }
+        hasRecovered = true
+        try await deployment.start(deployment.nodes)
+        try await deployment.awaitReplicas()
+        await deployment.crash([survivor] + deployment.nodes)
+        let directory = deployment.newPath()
+        try await world.apus(
+            ["cluster", "recover", deployment.directories[survivor], "--data", directory], port: nil)
+        try await deployment.bootstrap(from: directory)
+    }
+
+    func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {}
+}
