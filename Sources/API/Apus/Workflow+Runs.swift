@@ -27,7 +27,7 @@ extension Workflow {
     ) async throws {
         let target = try ActorAddress.of(kind, key)
         let input = try input.map { try PayloadCoding.encode($0) } ?? Payload.null.bytes
-        let call = OutgoingCall(ActorRequest.Operation.startAction, input, of: target)
+        let call = OutgoingCall(OperationDefinition.getOrCreate.action, input, of: target)
         try await driver.start(name, in: scope, call, endsWithParent: endOfParent == .cancels)
     }
 
@@ -72,7 +72,7 @@ extension Workflow {
         // Pass the timeout, so that the target can discard the wait after it expires.
         let limit = timeout.map { Array(String($0.wholeMicroseconds / 1_000 + 1_000).utf8) }
         let call = OutgoingCall(
-            ActorRequest.Operation.awaitRunAction, limit ?? Payload.null.bytes, of: target)
+            OperationDefinition.awaitRun.action, limit ?? Payload.null.bytes, of: target)
         let output: [UInt8]?
         do { output = try await driver.call(name, in: scope, call, within: timeout) } catch let error
             as ActorError

@@ -22,7 +22,7 @@ extension ActorReference {
         let input = StreamRequest(name: stream.name, position: position, waits: waits).document
         return StreamEvents {
             do throws(ClientError) {
-                let action = ActorRequest.Operation.readStreamAction
+                let action = OperationDefinition.readStream.action
                 var values = try connection.stream(address, action, input).makeAsyncIterator()
                 return { try await values.next(isolation: #isolation)?.payload }
             } catch { return { throw error.unwrapped } }

@@ -82,12 +82,20 @@ extension ApusConnection {
     /// Returns the recent schedule firings as a JSON object, without waking or creating the actor.
     public func firings(_ actor: ActorAddress, timeout: Duration? = nil) async throws(ClientError) -> Payload
     {
-        let operation = RequestFrame.Operation.call(
-            action: ActorRequest.Operation.firingsAction, input: .null)
-        guard case .document(let document) = try await perform(actor, operation, timeout) else {
-            throw .unexpectedReply
+        try await perform(.read(ListFirings()), on: actor, timeout: timeout)
+    }
+
+    /// Performs an operation that travels as a reserved action, and returns its JSON output.
+    package func perform(
+        _ operation: ActorRequest.Operation, on actor: ActorAddress, timeout: Duration? = nil
+    ) async throws(ClientError) -> Payload {
+        let call = RequestFrame.Operation.call(action: operation.definition.action, input: operation.input)
+        switch try await perform(
+            actor, call, timeout, isUnlimited: operation.definition.activation == .watches)
+        {
+        case .output(let output), .document(let output): return output
+        default: throw .unexpectedReply
         }
-        return document
     }
 
     /// Destroys the actor and deletes its data.
@@ -100,10 +108,8 @@ extension ApusConnection {
     public func steer(
         _ actor: ActorAddress, _ steering: Steering, timeout: Duration? = nil
     ) async throws(ClientError) -> SteeringOutcome {
-        let operation = RequestFrame.Operation.call(action: steering.action, input: steering.document)
-        guard case .output(let output) = try await perform(actor, operation, timeout),
-            let outcome = SteeringOutcome(output)
-        else { throw .unexpectedReply }
+        let output = try await perform(.steer(steering), on: actor, timeout: timeout)
+        guard let outcome = SteeringOutcome(output) else { throw .unexpectedReply }
         return outcome
     }
 

@@ -16,20 +16,13 @@ extension ActorHost {
         while true {
             let (page, hasMore) = try await addresses(kind: kind, after: after, limit: limit)
             let described = try await describe(page)
-            let (texts, isCut) = (described.compactMap { $0?.bytes }, described.count < page.count)
+            let (texts, isCut) = (described.compactMap { $0?.verbatim }, described.count < page.count)
             // Skip a page whose actors were all deleted: it would give the caller no cursor to continue from.
             if texts.isEmpty, hasMore, let last = page.last {
                 after = last
                 continue
             }
-            var json = JSONText()
-            json.object { json in
-                json.member("actors") { json in
-                    json.array { json in for text in texts { json.element { $0.raw(text) } } }
-                }
-                json.member("more") { $0.raw(hasMore || isCut ? "true" : "false") }
-            }
-            return Payload(json.bytes)
+            return .object(["actors": texts, "more": hasMore || isCut])
         }
     }
 
@@ -156,7 +149,8 @@ extension Shard {
             let text: Payload?
             if let actor = owned.actors[address] {
                 let isGone = actor.run.record.status == .destroyed
-                text = isGone ? nil : try? ActorFilter.cut(ActorDescription.of(actor), to: fields)
+                text =
+                    isGone ? nil : try? ActorFilter.cut(Payload(encoding: ActorDocument(actor)), to: fields)
             } else if !owned.actors.unreadable.isEmpty {
                 // Only the shard knows which hibernated actors this program cannot read.
                 text = try? store.listing(of: address, in: owned.id, fields: fields, owned.actors.unreadable)
@@ -178,9 +172,7 @@ extension HostStore {
     ) throws -> Payload? {
         guard let actor = try actor(at: address, in: partition), !actor.isTombstone else { return nil }
         // An undecodable actor is omitted instead of failing the whole list.
-        let description = try? ActorDescription.of(
-            actor, messages: [], undelivered: [], schedules(of: actor.id, in: partition),
-            parking: unreadable[actor.id], attributes: attributeItem(of: actor.id, in: partition))
-        return try description.map { try ActorFilter.cut($0, to: fields) }
+        let description = try? ActorDocument(actor, in: partition, self, parking: unreadable[actor.id])
+        return try description.map { try ActorFilter.cut(Payload(encoding: $0), to: fields) }
     }
 }

@@ -164,8 +164,11 @@ package final class ClusterService: ActorService {
             return ended(attempt, .notSent, request.stream, stripe)
         }
         let version = maps.formatVersion
-        if version < .v3, request.operation.traits.reply == .streamed {
-            let error = ActorError.upgradePending("a streamed reply", needs: .v3)
+        let definition = request.operation.definition
+        let needed = max(definition.since, definition.reply == .streamed ? .v3 : .v1)
+        if version < needed {
+            let feature = definition.reply == .streamed ? "a streamed reply" : "this operation"
+            let error = ActorError.upgradePending(feature, needs: needed)
             return ended(attempt, .answered(.failure(error)), nil, stripe)
         }
         let id = exchange.assumeIsolated { exchange in

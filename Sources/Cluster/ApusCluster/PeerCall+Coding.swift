@@ -31,14 +31,6 @@ extension ByteWriter {
             optional(input) { $0.blob($1.bytes) }
         case .describe: byte(3)
         case .history: byte(4)
-        case .previousHistory:
-            self.operation(.action(ActorRequest.Operation.previousHistoryAction, input: .null))
-        case .readStream(let input):
-            self.operation(.action(ActorRequest.Operation.readStreamAction, input: input))
-        case .awaitRun: self.operation(.action(ActorRequest.Operation.awaitRunAction, input: .null))
-        case .firings: self.operation(.action(ActorRequest.Operation.firingsAction, input: .null))
-        case .contents(let query): self.operation(.action(query.action, input: query.document))
-        case .savedRun: self.operation(.action(ActorRequest.Operation.savedRunAction, input: .null))
         case .action(let name, let input):
             byte(5)
             string(name)
@@ -61,11 +53,8 @@ extension ByteWriter {
             string(request.target)
             headers(request.headers)
             blob(request.body)
-        // These operations are encoded as actions, which an older node rejects immediately as unknown.
-        case .database(let request): self.operation(.action(request.action, input: request.document))
-        case .connection(let request):
-            self.operation(.action(request.command.action, input: request.document))
-        case .steer(let steering): self.operation(.action(steering.action, input: steering.document))
+        // Other operations are encoded as actions, which an older node rejects immediately as unknown.
+        default: self.operation(.action(operation.definition.action, input: operation.input))
         }
     }
 
@@ -199,7 +188,7 @@ extension ByteReader {
         case 4: return .history
         case 5:
             let name = try string()
-            return ActorRequest.Operation(calling: name, input: try payload())
+            return ActorRequest.Operation(forwarded: name, input: try payload())
         case 6:
             let queue = try string()
             let body = try payload()

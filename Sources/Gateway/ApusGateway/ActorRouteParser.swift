@@ -28,7 +28,7 @@ struct ActorRouteParser {
     func parseV1Path(kind: Substring, _ rest: Segments) throws(HTTPRoute.Refusal) -> HTTPRoute {
         let length = routeLength(atEndOf: rest)
         switch try route(rest.suffix(length), of: try Self.address(kind, rest.dropLast(length))) {
-        case .actor(let address, .database(.describe)) where isRead:
+        case .actor(let address, DatabaseRequest(.describe).definition, _) where isRead:
             return .databaseUnlessActor(address, try Self.address(kind, rest))
         case .events(let address, let name, let after, _):
             return .events(address, name, after: after, unlessActor: try? Self.address(kind, rest))
@@ -50,22 +50,9 @@ struct ActorRouteParser {
     private func route(_ route: Segments, of address: ActorAddress) throws(HTTPRoute.Refusal) -> HTTPRoute {
         let word = String(route.first ?? "")
         switch (word, route.count) {
-        case (_, 0):
-            try allow("GET", "HEAD", "PUT", "DELETE")
-            return .actor(address, isRead ? .describe : method == "PUT" ? .getOrCreate : .destroy)
-        case ("queues", 1), ("streams", 1):
-            try allow("GET", "HEAD")
-            return .actor(address, .contents(word == "queues" ? .queues : .streams))
-        case ("queues", 2) where isRead: return .actor(address, .contents(try messages(in: Self.name(route))))
-        case ("actions", 2), ("queues", 2):
-            guard method == "POST" else {
-                throw HTTPRoute.notAllowed(method, word == "queues" ? ["GET", "HEAD", "POST"] : ["POST"])
-            }
-            let name = try Self.name(route)
-            return .actor(address, word == "actions" ? .action(name) : .queue(name))
         case ("events", 2):
-            try allow("GET", "HEAD")
-            return .events(address, try Self.name(route), after: parameter("lastEventId"), unlessActor: nil)
+            guard isRead else { throw HTTPRoute.notAllowed(method, ["GET", "HEAD"]) }
+            return .events(address, try Self.name(route), after: parameters["lastEventId"], unlessActor: nil)
         case ("request", _):
             let target = "/" + route.dropFirst().joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
             guard RawRequest.path(of: target) != nil else {
@@ -75,56 +62,38 @@ struct ActorRouteParser {
                 throw HTTPRoute.notAllowed(
                     method, ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
             }
-            return .actor(address, .request(target: target))
-        case ("streams", 2):
-            try allow("GET", "HEAD")
-            guard let waits = Bool(parameter("wait") ?? "true") else {
-                throw .init(error: .validation("wait must be true or false", field: "wait"))
-            }
-            return .actor(address, .readStream(try Self.name(route), from: parameter("from"), waits: waits))
-        case ("history", 1):
-            try allow("GET", "HEAD")
-            if parameter("form") == "stored" { return .actor(address, .savedRun) }
-            if parameter("of") == "schedules" { return .actor(address, .firings) }
-            return .actor(address, parameter("run") == "previous" ? .previousHistory : .history)
-        case ("connections", 1):
-            try allow("GET", "HEAD")
-            return .actor(address, .connections(after: parameter("after"), limit: parameter("limit")))
-        case ("database", 1):
-            try allow("GET", "HEAD")
-            return .actor(address, .database(.describe))
-        case ("database", 2):
-            guard let command = DatabaseRequest.Command(rawValue: try Self.name(route)) else { break }
-            try allow("POST")
-            return .actor(address, .database(command))
-        case (_, 1) where word == "await" || Steering.names.contains(word):
-            try allow("POST")
-            return .actor(address, word == "await" ? .awaitRun : .steer(word))
+            return .actor(address, .request, ["method": method, "target": target])
+        // Released nodes also accept this route.
+        case ("database", 2) where route.last == "describe" && method == "POST":
+            return .actor(address, DatabaseRequest(.describe).definition)
         default: break
         }
-        throw HTTPRoute.nothing
-    }
-
-    private func messages(in queue: String) throws(HTTPRoute.Refusal) -> ContentsQuery {
-        guard let after = UInt64(parameter("after") ?? "0") else {
-            throw .init(error: .validation("after must be the ID of a message", field: "after"))
+        var (values, allowed): ([String: String], Set<String>) = (isRead ? parameters : [:], [])
+        for definition in Self.definitions[word] ?? [] {
+            guard let known = definition.route, route.starts(with: known.words, by: { $0 == $1 }),
+                route.count == known.words.count + (known.placeholder == nil ? 0 : 1),
+                known.selector.map({ values[$0.name] == $0.value }) ?? true
+            else { continue }
+            if known.method == (isRead ? "GET" : method) {
+                if let name = known.placeholder { values[name] = try Self.name(route) }
+                return .actor(address, definition, values)
+            }
+            allowed.formUnion(known.method == "GET" ? ["GET", "HEAD"] : [known.method])
         }
-        guard let limit = Int(parameter("limit") ?? String(ContentsQuery.defaultLimit)),
-            1...ContentsQuery.limitMax ~= limit
-        else {
-            throw .init(
-                error: .validation("limit must be between 1 and \(ContentsQuery.limitMax)", field: "limit"))
+        let methods = ["GET", "HEAD", "POST", "PUT", "DELETE"].filter(allowed.contains)
+        throw methods.isEmpty ? HTTPRoute.nothing : HTTPRoute.notAllowed(method, methods)
+    }
+
+    /// The definitions by the first word of their routes. Routes with a selector come first.
+    private static let definitions: [String: [OperationDefinition]] = Dictionary(
+        grouping: OperationDefinition.all.sorted { $0.route?.selector != nil && $1.route?.selector == nil },
+        by: { $0.route?.words.first ?? "" })
+
+    private var parameters: [String: String] {
+        query.split(separator: "&").reversed().reduce(into: [:]) { values, pair in
+            let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            if sides.count == 2 { values[String(sides[0])] = sides[1].percentDecoded }
         }
-        return .messages(queue: queue, after: after, limit: limit)
-    }
-
-    private func allow(_ methods: String...) throws(HTTPRoute.Refusal) {
-        guard methods.contains(method) else { throw HTTPRoute.notAllowed(method, methods) }
-    }
-
-    private func parameter(_ name: String) -> String? {
-        query.split(separator: "&").first { $0.hasPrefix(name + "=") }
-            .flatMap { HTTPRoute.percentDecoded($0.dropFirst(name.count + 1)) }
     }
 
     private static func name(_ route: Segments) throws(HTTPRoute.Refusal) -> String {

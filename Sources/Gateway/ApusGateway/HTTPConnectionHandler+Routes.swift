@@ -55,7 +55,8 @@ extension HTTPConnectionHandler {
                 return answer(HTTPAnswer(HTTPRoute.nothing))
             }
             fetch { _ in Payload(await document.make()) }
-        case .success(.actor(let address, let verb)): submit(exchange, address, verb)
+        case .success(.actor(let address, let definition, let values)):
+            submit(exchange, address, definition, values)
         case .success(.databaseUnlessActor(_, let actor)): submit(exchange, actor, .describe)
         case .success(.events(let actor, let event, let position, let other)):
             stream(
@@ -171,7 +172,7 @@ extension HTTPConnectionHandler {
             answer(response)
         case .call(let call, var request, let timeout):
             exchange.mcpCall = call
-            if request.identity == nil, request.operation.traits.repetition != .readOnly {
+            if request.identity == nil, request.operation.definition.repetition != .readOnly {
                 request.identity = try exchange.identity
             }
             submit(request, exchange)

@@ -142,8 +142,13 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         context?.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)
     }
 
-    func submit(_ exchange: HTTPExchange, _ address: ActorAddress, _ verb: HTTPRoute.Verb) {
-        do { submit(try exchange.actorRequest(address, verb), exchange) } catch { answer(HTTPAnswer(error)) }
+    func submit(
+        _ exchange: HTTPExchange, _ address: ActorAddress, _ definition: OperationDefinition,
+        _ values: [String: String] = [:]
+    ) {
+        do { submit(try exchange.actorRequest(address, definition, values), exchange) } catch {
+            answer(HTTPAnswer(error))
+        }
     }
 
     /// The fully received request that is waiting for its response, if any.
@@ -169,7 +174,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         let number = exchange.number
         var request = request
         request.context = RequestContext(trace: request.context?.trace ?? exchange.trace)
-        if request.operation.traits.reply != .single {
+        if case let reply = request.operation.definition.reply,
+            reply == .streamed || reply == .singleOrStreamed
+        {
             let position = exchange.streamPosition
             exchange.channel = ReplyChannel(StreamStart(position: position)) { [inbox] part in
                 inbox.post(.part(id: number, part), to: receiver)
@@ -195,7 +202,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     private func describeDatabase(of owner: ActorAddress, _ exchange: HTTPExchange) {
         exchange.isDatabaseRoute = true
-        submit(exchange, owner, .database(.describe))
+        submit(exchange, owner, DatabaseRequest(.describe).definition)
     }
 
     // MARK: Responses

@@ -89,7 +89,7 @@ final class HTTPExchange {
             if let hostRejection, !route.isPublic { throw HTTPRoute.Refusal(error: hostRejection) }
             switch route {
             // These routes pass the body to their handlers unchanged, so it may be compressed.
-            case .actor(_, .request), .webhook: break
+            case .actor(_, .request, _), .webhook: break
             default: if let rejection = head.encodingRejection { throw HTTPRoute.Refusal(error: rejection) }
             }
             self.route = .success(route)
@@ -98,8 +98,8 @@ final class HTTPExchange {
                 bodyBytesMax =
                     configuration.webhook(name, of: kind)?.bodyBytesMax ?? configuration.bodyBytesMax
                 raw = RawExchange(head: head, hidesToken: false)
-            case .actor(_, .action), .actor(_, .getOrCreate): bodyBytesMax = configuration.inputBytesMax
-            case .actor(_, .request):
+            case .actor(_, .action, _), .actor(_, .getOrCreate, _): bodyBytesMax = configuration.inputBytesMax
+            case .actor(_, .request, _):
                 bodyBytesMax = configuration.inputBytesMax
                 raw = RawExchange(head: head, hidesToken: configuration.access.operatorDigest != nil)
             case .mcp: (bodyBytesMax, mcpHeaders) = (configuration.inputBytesMax, head.headers)
@@ -208,7 +208,9 @@ final class HTTPExchange {
     }
 
     /// Builds the actor request after the whole body has arrived.
-    func actorRequest(_ address: ActorAddress, _ verb: HTTPRoute.Verb) throws(ActorError) -> ActorRequest {
+    func actorRequest(
+        _ address: ActorAddress, _ definition: OperationDefinition, _ values: [String: String]
+    ) throws(ActorError) -> ActorRequest {
         let identity = try self.identity
         var timeLeftMillis: UInt64?
         if let timeLeft {
@@ -217,104 +219,34 @@ final class HTTPExchange {
             }
             timeLeftMillis = millis
         }
-        if case .action = verb, let position = streamPosition, !ReplyPart.isValid(position: position) {
+        if definition == .action, let position = streamPosition, !ReplyPart.isValid(position: position) {
             throw .invalidPosition
         }
-        let operation: ActorRequest.Operation
-        switch verb {
-        case .getOrCreate:
-            let input = try payload(field: "input")
-            operation = .getOrCreate(input: input == .null ? nil : input)
-        case .describe: operation = .describe
-        case .history: operation = .history
-        case .previousHistory: operation = .previousHistory
-        case .firings: operation = .firings
-        case .contents(let query): operation = .contents(query)
-        case .savedRun: operation = .savedRun
-        case .awaitRun: operation = .awaitRun
-        case .readStream(let name, let from, let waits):
-            operation = .readStream(ActorRequest.Operation.streamInput(name: name, from: from, waits: waits))
-        case .connections(let after, let limit): operation = .connection(.list(after: after, limit: limit))
-        case .destroy: operation = .destroy
-        case .action(let name):
-            operation = .init(calling: name, input: try payload(field: "input") ?? .null)
-        case .steer(let name): operation = .steer(try steering(name))
-        case .database(let command):
-            operation = .database(DatabaseRequest(command, try payload(field: "body") ?? .null))
-        case .request(let target):
-            guard let raw else { throw .internalError }
-            operation = .http(raw.request(target: target, body: body))
-        case .queue(let name): operation = try queueOperation(name)
+        let field = definition == .action || definition == .getOrCreate ? "input" : "body"
+        let input = definition.example == nil || method == .GET ? nil : try payload(field: field)
+        var operation = try definition.parse(OperationArguments(input ?? .null, texts: values))
+        if case .http(let head) = operation, let raw {
+            operation = .http(raw.request(target: head.target, body: body))
         }
         return ActorRequest(
             target: address, operation: operation,
-            identity: operation.traits.repetition == .readOnly ? nil : identity,
+            identity: operation.definition.repetition == .readOnly ? nil : identity,
             timeLeftMillis: timeLeftMillis)
     }
 
     /// Converts a reply into a response. The output of an operator command is not wrapped in an object.
     func answer(with reply: ActorReply) -> HTTPAnswer {
-        guard case .output(let outcome) = reply else {
-            var answer = HTTPAnswer(reply)
-            // A saved run will be replayed, so its dates must keep their stored form.
-            if case .success(.actor(_, .savedRun)) = route { return answer }
-            answer.body = WrittenDate.asText(answer.body)
-            return answer
-        }
-        switch route {
-        case .success(.actor(_, .steer)), .success(.actor(_, .database)), .success(.databaseUnlessActor):
-            return HTTPAnswer(status: .ok, body: outcome.bytes)
+        var definition = isDatabaseRoute ? DatabaseRequest(.describe).definition : nil
+        if case .success(.actor(_, let routed, _)) = route { definition = routed }
         // The reader already has the final event. This status stops an `EventSource` from reconnecting.
-        case .success(.actor(_, .readStream)): return HTTPAnswer(status: .noContent, body: [])
-        default:
-            var answer = HTTPAnswer(reply)
+        if definition == .readStream { return HTTPAnswer(status: .noContent, body: []) }
+        var answer = HTTPAnswer(reply)
+        if definition?.reply != .verbatim {
             answer.body = WrittenDate.asText(answer.body)
-            return answer
+        } else if case .output(let output) = reply {
+            answer.body = output.bytes
         }
-    }
-
-    /// Reads `{"body": …, "wait": false, "timeoutMs": 0, "delayMs": 0, "priority": 0, "dedupKey": ""}`.
-    private func queueOperation(_ name: String) throws(ActorError) -> ActorRequest.Operation {
-        let bytes = try text()
-        let members: [String: JSONSlice]
-        do throws(JSONError) {
-            members = try JSONSlice.members(of: bytes.span)
-        } catch {
-            let why = TypedText.explain(error, in: bytes)
-            throw .validation("the request body is \(why)", field: "body")
-        }
-        try MessageMembers.check(members.keys)
-        guard let message = members["body"] else {
-            throw .validation("the request's JSON object has no member \"body\"", field: "body")
-        }
-        let payload = message.payload(in: bytes.span)
-        var waits = false
-        if let slice = members["wait"] {
-            guard let value = slice.boolean(in: bytes.span) else {
-                throw .validation("wait must be true or false", field: "wait")
-            }
-            waits = value
-        }
-        func number(_ name: String) throws(ActorError) -> UInt64? {
-            guard let slice = members[name], !slice.isNull(in: bytes.span) else { return nil }
-            guard let value = slice.integer(in: bytes.span) else {
-                throw .validation("\(name) must be an integer", field: name)
-            }
-            return value
-        }
-        var options = MessageOptions()
-        options.delayMillis = try number("delayMs") ?? 0
-        options.priority = UInt8(clamping: try number("priority") ?? 0)
-        if let slice = members["dedupKey"], !slice.isNull(in: bytes.span) {
-            guard let key = slice.string(in: bytes.span) else {
-                throw .validation("dedupKey must be a string", field: "dedupKey")
-            }
-            options.deduplicationKey = key
-        }
-        let timeoutMillis = try number("timeoutMs")
-        return waits
-            ? .request(queue: name, body: payload, timeoutMillis: timeoutMillis, options: options)
-            : .send(queue: name, body: payload, options: options)
+        return answer
     }
 }
 

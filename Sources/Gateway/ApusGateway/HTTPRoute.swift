@@ -3,20 +3,6 @@ import ApusProtocol
 
 /// The route of an HTTP request, parsed from its method and URI.
 package enum HTTPRoute: Hashable {
-    package enum Verb: Hashable {
-        case getOrCreate, describe, destroy, history, previousHistory, savedRun, firings, awaitRun
-        case action(String)
-        case queue(String)
-        case contents(ContentsQuery)
-        case readStream(String, from: String?, waits: Bool)
-        /// A request for `onRequest`, with its path and query below the actor's prefix.
-        case request(target: String)
-        /// A management command, whose name is in `Steering.names`.
-        case steer(String)
-        case database(DatabaseRequest.Command)
-        case connections(after: String?, limit: String?)
-    }
-
     case health
     case status
     /// Like `health`, but succeeds only after the node's replicas have caught up.
@@ -31,7 +17,8 @@ package enum HTTPRoute: Hashable {
     case attributes
     /// A management command that applies to one page of search results.
     case bulkCommand(String, ActorSearch)
-    case actor(ActorAddress, Verb)
+    /// An operation on an actor, with the values from the path and the query.
+    case actor(ActorAddress, OperationDefinition, [String: String] = [:])
     /// An ambiguous path that ends with `/database`. It refers to the second actor, whose key includes that
     /// segment, if that actor exists. Otherwise it refers to the database of the first actor.
     case databaseUnlessActor(ActorAddress, ActorAddress)

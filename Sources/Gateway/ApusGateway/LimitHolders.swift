@@ -15,11 +15,11 @@ enum LimitHolders {
             // The host writes `limits` last, so most descriptions need no parsing.
             guard case .success(.document(let description)) = result,
                 description.bytes.suffix(4).elementsEqual("\"}]}".utf8),
-                var limits = description.member("limits")?.elements
+                var limits = description["limits"]?.elements
             else { return reply(result) }
             Task {
                 for (index, limit) in limits.prefix(limitsMax).enumerated() {
-                    guard let address = limit.member("key")?.string.flatMap(ActorAddress.init(limit:)),
+                    guard let address = limit["key"]?.string.flatMap(ActorAddress.init(limit:)),
                         let whole = try? await LimitRoute.fetchDocument(
                             service, address, .describe, timeoutMillis: 1_000)
                     else { break }
@@ -31,35 +31,32 @@ enum LimitHolders {
     }
 
     private static func describe(_ description: Payload, with limits: [Payload]) -> Payload {
-        var list = JSONText()
-        list.array { json in for limit in limits { json.element { $0.raw(limit.bytes) } } }
-        guard let run = description.member("run"), let explanation = run.member("explanation")?.string else {
+        guard let run = description["run"], let explanation = run["explanation"]?.string else {
             return description
         }
-        var text = JSONText()
-        text.string(([explanation] + limits.compactMap(sentence)).joined(separator: " "))
-        return description.replacing("limits", with: list.bytes)
-            .replacing("run", with: run.replacing("explanation", with: text.bytes).bytes)
+        let text = Payload(encoding: ([explanation] + limits.compactMap(sentence)).joined(separator: " "))
+        return description.replacing("limits", with: Payload(encoding: limits.map(\.verbatim)))
+            .replacing("run", with: run.replacing("explanation", with: text))
     }
 
     private static func sentence(about limit: Payload) -> String? {
-        guard let key = limit.member("key")?.string, let used = limit.member("used").flatMap({ Int($0.text) })
+        guard let key = limit["key"]?.string, let used = limit["used"].flatMap({ Int($0.text) })
         else { return nil }
         var facts: [String] = []
-        if let time = limit.member("pausedUntil")?.string {
+        if let time = limit["pausedUntil"]?.string {
             facts.append("is paused until \(time) by a Retry-After")
         }
-        if let slots = limit.member("concurrency") {
+        if let slots = limit["concurrency"] {
             facts.append("has \(used) of \(slots.text) slots in use")
         }
-        if let rate = limit.member("rate"), let spent = limit.member("rateUsed"),
-            let period = limit.member("periodSeconds")
+        if let rate = limit["rate"], let spent = limit["rateUsed"],
+            let period = limit["periodSeconds"]
         {
             facts.append("has used \(spent.text) of \(rate.text) per \(period.text) s")
         }
         guard !facts.isEmpty else { return nil }
-        let holders = (limit.member("holders")?.elements ?? []).prefix(namedMax).map {
-            "\($0.member("actor")?.string ?? "") (step \"\($0.member("step")?.string ?? "")\")"
+        let holders = (limit["holders"]?.elements ?? []).prefix(namedMax).map {
+            "\($0["actor"]?.string ?? "") (step \"\($0["step"]?.string ?? "")\")"
         }
         let names = holders + (used > holders.count ? ["and \(used - holders.count) more"] : [])
         return "Limit \"\(key)\" \(facts.joined(separator: " and "))"
@@ -68,21 +65,8 @@ enum LimitHolders {
 }
 
 extension Payload {
-    func member(_ name: String) -> Payload? { place(of: name).map { Payload(Array(bytes[$0])) } }
-
-    private func place(of name: String) -> Range<Int>? {
-        let bytes = bytes
-        return try? JSONSlice.members(of: bytes.span)[name]?.place
-    }
-
-    fileprivate func replacing(_ name: String, with value: [UInt8]) -> Payload {
-        var bytes = bytes
-        if let place = place(of: name) { bytes.replaceSubrange(place, with: value) }
-        return Payload(bytes)
-    }
-
-    fileprivate var elements: [Payload]? {
-        let bytes = bytes
-        return (try? JSONScanner.elements(bytes.span, in: bytes.indices))?.map { Payload(Array(bytes[$0])) }
+    fileprivate func replacing(_ name: String, with value: Payload) -> Payload {
+        guard let place = try? JSONSlice.members(of: bytes.span)[name]?.place else { return self }
+        return Payload(Array(bytes[..<place.lowerBound] + value.bytes + bytes[place.upperBound...]))
     }
 }

@@ -78,9 +78,10 @@ package enum LimitRoute: Hashable, Sendable {
         let action = ActorAddress.overrideLimitAction
         switch self {
         case .list(let after, let limit):
-            return try Self.document(
-                of: ActorPage(
-                    try await service.list(kind: ActorAddress.limitKind, after: after, limit: limit)))
+            let page = try ActorPage(
+                await service.list(kind: ActorAddress.limitKind, after: after, limit: limit))
+            let limits = page.actors.compactMap { $0.description["limit"]?.verbatim }
+            return .object(["limits": limits, "more": page.hasMore])
         case .show(let address): return try await Self.fetchDocument(service, address, .describe)
         case .override(let address):
             _ = try LimitRule(document: body)
@@ -100,20 +101,5 @@ package enum LimitRoute: Hashable, Sendable {
         }
         guard case .document(let document) = try result.get() else { throw .internalError }
         return document
-    }
-
-    private static func document(of page: ActorPage) -> Payload {
-        var json = JSONText()
-        json.object { json in
-            json.member("limits") { json in
-                json.array { json in
-                    for limit in page.actors.compactMap({ $0.description.member("limit") }) {
-                        json.element { $0.raw(limit.bytes) }
-                    }
-                }
-            }
-            json.member("more") { $0.raw("\(page.hasMore)") }
-        }
-        return Payload(json.bytes)
     }
 }

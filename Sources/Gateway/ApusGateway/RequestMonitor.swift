@@ -65,7 +65,7 @@ extension ActorRequest {
     /// that they do not distort the latency of `send`.
     fileprivate var monitoredOperation: String {
         if case .request = operation { return "send and wait" }
-        return operation.traits.name
+        return operation.definition.label
     }
 
     /// The action or queue that the request names.

@@ -24,6 +24,7 @@ package enum RequestIdentity: Hashable, Sendable {
 
 /// A request to one actor, independent of the transport over which it arrived.
 package struct ActorRequest: Sendable {
+    /// The parsed input of an `OperationDefinition`. Each case has its own handler in the runtime.
     package enum Operation: Sendable {
         /// Creates the actor with an optional input, unless it exists.
         case getOrCreate(input: Payload?)
@@ -33,14 +34,8 @@ package struct ActorRequest: Sendable {
         case describe
         /// The history of the run. Never wakes or creates the actor.
         case history
-        /// The history of the previous run, if the run was restarted.
-        case previousHistory
-        /// Exports the stored run for replay in another process. Never wakes the actor.
-        case savedRun
-        /// The most recent firings of the actor's schedules. Never wakes the actor.
-        case firings
-        /// Lists the actor's queues, messages or streams. Never wakes or creates the actor.
-        case contents(ContentsQuery)
+        /// Any other read. Never wakes or creates the actor.
+        case read(any ReadOperation)
         /// Waits until the run ends, and returns its output. Never wakes the actor.
         case awaitRun
         /// Performs an action or a query; creates the actor if it is absent.

@@ -300,10 +300,10 @@ extension RequestFrame {
     }
 
     /// Converts the frame into a request for the `ActorService`.
-    package func actorRequest(session: SessionID) -> ActorRequest {
+    package func actorRequest(session: SessionID) throws(ActorError) -> ActorRequest {
         let operation: ActorRequest.Operation =
             switch self.operation {
-            case .call(let action, let input): .init(calling: action, input: input)
+            case .call(let action, let input): try .init(calling: action, input: input)
             case .send(let queue, let body, let options):
                 .send(queue: queue, body: body, options: options)
             case .request(let queue, let body, let timeoutMillis, let options):

@@ -81,9 +81,8 @@ extension Steering {
     public var isIdempotent: Bool {
         switch command {
         case .rewind(_, let isPreview): isPreview
-        case .recover, .restart, .restore, .retryNow: false
         case .redeliver(_, let message, _): message != nil
-        default: true
+        default: definition.repetition == .idempotent
         }
     }
 
@@ -112,32 +111,13 @@ extension Steering {
     }
 
     /// The names of the commands that have an HTTP route.
-    public static let names = [
-        "cancel", "cancel-message", "keep", "park", "pause", "recover", "redeliver", "release", "restart",
-        "resume", "retry", "rewind", "unkeep", "unschedule",
-    ]
+    public static let names: [String] = definitions.filter { $0.route != nil }.map(\.name).sorted()
 
     /// The command's name in paths and documents.
-    public var name: String {
-        switch command {
-        case .recover: "recover"
-        case .park: "park"
-        case .release: "release"
-        case .keep: "keep"
-        case .unkeep: "unkeep"
-        case .pause: "pause"
-        case .resume: "resume"
-        case .cancel: "cancel"
-        case .rewind: "rewind"
-        case .restart: "restart"
-        case .unschedule: "unschedule"
-        case .retryNow: "retry"
-        case .cancelMessage: "cancel-message"
-        case .redeliver: "redeliver"
-        case .readImage: "read-image"
-        case .restore: "restore"
-        }
-    }
+    public var name: String { encoding.name }
+
+    /// The name of the reserved action that carries the command.
+    public var action: String { "apus:" + name }
 
     /// The reason given for `park` or `pause`, or an empty string.
     public var reason: String {
@@ -154,197 +134,17 @@ extension Steering {
     ///     `schedule`, `queue`, `message`, `to`, `input` and `ifStatus`.
     /// - Throws: A validation error if an argument is missing or has the wrong type.
     public init?(name: String, document: Payload) throws(ActorError) {
-        let bytes = document.bytes
-        var texts: [String: String] = [:]
-        var flags: [String: Bool] = [:]
-        var input: Payload?
-        var message: UInt64?
-        if document != .null {
-            let members: [String: JSONSlice]
-            do throws(JSONError) { members = try JSONSlice.members(of: bytes.span) } catch {
-                throw .validation("the request body is \(error)", field: "body")
-            }
-            for field in ["by", "reason", "step", "schedule", "queue", "to", "piece", "source"] {
-                guard let slice = members[field], !slice.isNull(in: bytes.span) else { continue }
-                guard let text = slice.string(in: bytes.span) else {
-                    throw .validation("\(field) must be a string", field: field)
-                }
-                texts[field] = text
-            }
-            for field in ["rollback", "preview"] {
-                guard let slice = members[field], !slice.isNull(in: bytes.span) else { continue }
-                guard let value = slice.boolean(in: bytes.span) else {
-                    throw .validation("\(field) must be true or false", field: field)
-                }
-                flags[field] = value
-            }
-            if let slice = members["message"], !slice.isNull(in: bytes.span) {
-                message = slice.integer(in: bytes.span)
-                guard message != nil else { throw Self.missingMessage }
-            }
-            input = members["input"]?.payload(in: bytes.span)
-            ifStatus = try Self.statuses(members["ifStatus"], in: bytes)
+        let definition = Self.definitions.first { $0.name == name }
+        guard case .steer(let parsed)? = try definition?.parse(OperationArguments(document)) else {
+            return nil
         }
-        by = texts["by"] ?? ""
-        switch name {
-        case "recover": command = .recover
-        case "park": command = .park(reason: texts["reason"] ?? "")
-        case "release": command = .release
-        case "keep": command = .keep
-        case "unkeep": command = .unkeep
-        case "pause": command = .pause(reason: texts["reason"] ?? "")
-        case "resume": command = .resume
-        case "cancel": command = .cancel(rollback: flags["rollback"] ?? false)
-        case "rewind":
-            guard let step = texts["step"], !step.isEmpty else {
-                throw .validation(
-                    "\"step\" must be the name of an operation in the run's history", field: "step")
-            }
-            command = .rewind(step: step, isPreview: flags["preview"] ?? false)
-        case "restart": command = .restart(input: input)
-        case "unschedule":
-            guard let schedule = texts["schedule"], !schedule.isEmpty else {
-                throw .validation(
-                    "\"schedule\" must be the name of one of the actor's schedules", field: "schedule")
-            }
-            command = .unschedule(name: schedule)
-        case "retry": command = .retryNow
-        case "cancel-message":
-            guard let message else { throw Self.missingMessage }
-            command = .cancelMessage(message, queue: try Self.queue(in: texts))
-        case "redeliver":
-            command = .redeliver(queue: try Self.queue(in: texts), message: message, to: texts["to"])
-        case "read-image": command = .readImage(piece: texts["piece"].flatMap { UInt64($0) } ?? 0)
-        case "restore": command = .restore(piece: texts["piece"] ?? "", source: texts["source"] ?? "")
-        default: return nil
-        }
-    }
-
-    private static func statuses(_ slice: JSONSlice?, in bytes: [UInt8]) throws(ActorError) -> [String] {
-        guard let slice, !slice.isNull(in: bytes.span) else { return [] }
-        guard let names = slice.strings(in: bytes.span), names.allSatisfy(ActorFilter.statusNames.contains)
-        else {
-            throw .validation("ifStatus must be an array of run statuses", field: "ifStatus")
-        }
-        return Set(names).sorted()
-    }
-
-    private static var missingMessage: ActorError {
-        .validation("\"message\" must be the numeric ID of a queued message", field: "message")
-    }
-
-    private static func queue(in texts: [String: String]) throws(ActorError) -> String {
-        guard let queue = texts["queue"], !queue.isEmpty else {
-            throw .validation("\"queue\" must be the name of one of the actor's queues", field: "queue")
-        }
-        return queue
+        self = parsed
     }
 
     /// The command's arguments, in the JSON form that `init(name:document:)` parses.
     public var document: Payload {
-        var json = JSONText()
-        json.object { json in
-            if !by.isEmpty { json.member("by") { $0.string(by) } }
-            if !reason.isEmpty { json.member("reason") { $0.string(reason) } }
-            if !ifStatus.isEmpty {
-                json.member("ifStatus") { json in
-                    json.array { json in for name in ifStatus { json.element { $0.string(name) } } }
-                }
-            }
-            switch command {
-            case .cancel(undoing: true): json.member("rollback") { $0.raw("true") }
-            case .rewind(let step, let isPreview):
-                json.member("step") { $0.string(step) }
-                if isPreview { json.member("preview") { $0.raw("true") } }
-            case .unschedule(let name): json.member("schedule") { $0.string(name) }
-            case .cancelMessage(let message, let queue):
-                json.member("queue") { $0.string(queue) }
-                json.member("message") { $0.raw(String(message)) }
-            case .redeliver(let queue, let message, let target):
-                json.member("queue") { $0.string(queue) }
-                if let message { json.member("message") { $0.raw(String(message)) } }
-                if let target { json.member("to") { $0.string(target) } }
-            case .readImage(let piece): json.member("piece") { $0.string("\(piece)") }
-            case .restore(let piece, let source):
-                json.member("piece") { $0.string(piece) }
-                json.member("source") { $0.string(source) }
-            case .restart(let input?): json.member("input") { $0.value(input.bytes) }
-            default: break
-            }
-        }
-        return Payload(json.bytes)
-    }
-}
-
-/// On the wire, a command is a call of a reserved action. A node that does not know the command returns
-/// `actor.action_not_found` and changes nothing.
-extension Steering {
-    private static let actionPrefix = "apus:"
-
-    /// The name of the reserved action that carries the command.
-    public var action: String { Self.actionPrefix + name }
-}
-
-extension ActorRequest.Operation {
-    /// The reserved action that encodes `previousHistory` on the wire.
-    package static let previousHistoryAction = "apus:previous-history"
-    package static let savedRunAction = "apus:saved-run"
-    package static let firingsAction = "apus:firings"
-    package static let awaitRunAction = "apus:await-run"
-    package static let readStreamAction = "apus:stream"
-    /// The reserved action with which runs request `getOrCreate`.
-    package static let startAction = "apus:start"
-
-    /// Whether runs may call this reserved action on actors of any kind.
-    package static func isForRuns(_ action: String) -> Bool {
-        [awaitRunAction, startAction, Steering(.cancel(rollback: false), by: "").action].contains(action)
-    }
-
-    /// The input of `readStreamAction`.
-    package static func streamInput(name: String, from position: String?, waits: Bool) -> Payload {
-        var json = JSONText()
-        json.object { json in
-            json.member("name") { $0.string(name) }
-            if let position { json.member("from") { $0.string(position) } }
-            if !waits { json.member("wait") { $0.raw("false") } }
-        }
-        return Payload(json.bytes)
-    }
-
-    /// Maps a reserved action to its operation, and any other name to `action`.
-    package init(calling action: String, input: Payload) {
-        if action == Self.previousHistoryAction {
-            self = .previousHistory
-        } else if action == Self.savedRunAction {
-            self = .savedRun
-        } else if action == Self.firingsAction {
-            self = .firings
-        } else if action == Self.awaitRunAction {
-            self = .awaitRun
-        } else if action == Self.readStreamAction {
-            self = .readStream(input)
-        } else if action == Self.startAction {
-            self = .getOrCreate(input: input == .null ? nil : input)
-        } else if let steering = Steering(action: action, input: input) {
-            self = .steer(steering)
-        } else if let query = ContentsQuery(action: action, input: input) {
-            self = .contents(query)
-        } else if let request = DatabaseRequest(action: action, input: input) {
-            self = .database(request)
-        } else if let request = ConnectionRequest(action: action, input: input) {
-            self = .connection(request)
-        } else {
-            self = .action(action, input: input)
-        }
-    }
-}
-
-extension Steering {
-    fileprivate init?(action: String, input: Payload) {
-        guard action.hasPrefix(Self.actionPrefix) else { return nil }
-        let name = String(action.dropFirst(Self.actionPrefix.count))
-        guard let steering = try? Steering(name: name, document: input) else { return nil }
-        self = steering
+        .object(
+            ["by": by.nonEmpty, "reason": reason.nonEmpty, "ifStatus": ifStatus.nonEmpty] + encoding.members)
     }
 }
 
@@ -362,21 +162,12 @@ public struct SteeringOutcome: Hashable, Sendable {
     }
 
     /// The JSON form: `{"changed": …, "detail": …}`.
-    public var document: Payload {
-        var json = JSONText()
-        json.object { json in
-            json.member("changed") { $0.raw(changed ? "true" : "false") }
-            json.member("detail") { $0.string(detail) }
-        }
-        return Payload(json.bytes)
-    }
+    public var document: Payload { .object(["changed": changed, "detail": detail]) }
 
     /// Parses the JSON form. Returns `nil` if it is malformed.
     public init?(_ document: Payload) {
-        let bytes = document.bytes
-        guard let members = try? JSONSlice.members(of: bytes.span),
-            let changed = members["changed"]?.boolean(in: bytes.span),
-            let detail = members["detail"]?.string(in: bytes.span)
+        guard let members = document.members, let changed = members["changed"]?.boolean,
+            let detail = members["detail"]?.string
         else { return nil }
         self.init(changed: changed, detail: detail)
     }

@@ -1,4 +1,5 @@
 import ApusCLI
+import ApusProtocol
 import ArgumentParser
 import Foundation
 

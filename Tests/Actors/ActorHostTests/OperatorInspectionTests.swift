@@ -169,7 +169,7 @@ struct OperatorInspectionTests {
         let seen = try await WorkflowHarness { _ in Desk() }.runWithoutCrashes { node in
             try await node.create("writer", "w")
             try await node.until("it sleeps") { try await node.describe("writer", "w").status == "sleeping" }
-            let streams = try await node.read(StreamList.self, "writer", "w", .contents(.streams)).streams
+            let streams = try await node.read(StreamList.self, "writer", "w", .read(ListStreams())).streams
             let child = try await node.read(Links.self, "child", "c", .describe)
             return streams.map { "\($0.name) \($0.status) \($0.events)" } + [child.parent ?? "no parent"]
         }
@@ -182,7 +182,7 @@ struct OperatorInspectionTests {
             for (count, number) in ([0] + Array(0..<18)).enumerated() {
                 _ = try await node.call("lab", "s\(number)", "tell", "1")
                 try await node.until("the message arrives") {
-                    let list = try? await node.read(QueueList.self, "lab", "e", .contents(.queues))
+                    let list = try? await node.read(QueueList.self, "lab", "e", .read(ListQueues()))
                     return list?.queues.first { $0.name == "numbers" }?.count == count + 1
                 }
             }
@@ -239,7 +239,10 @@ extension HarnessNode {
     fileprivate func messages(
         in queue: String, after: UInt64 = 0, limit: Int = 100
     ) async throws -> [ListedMessage] {
-        let query = ContentsQuery.messages(queue: queue, after: after, limit: limit)
-        return try await read(MessageList.self, "lab", "a", .contents(query)).messages
+        let query = ListMessages(queue: queue, after: after, limit: limit)
+        return try await read(
+            MessageList.self, "lab", "a",
+            .init(calling: ListMessages.definition.action, input: Payload(encoding: query))
+        ).messages
     }
 }

@@ -182,7 +182,9 @@ struct RewindTests {
 
 extension HarnessNode {
     fileprivate func previousHistory(_ kind: String, _ key: String) async throws -> String {
-        guard case .document(let payload) = try await perform(kind, key, .previousHistory) else { return "" }
+        guard case .document(let payload) = try await perform(kind, key, .read(ReadPreviousHistory())) else {
+            return ""
+        }
         return payload.text
     }
 }

@@ -167,7 +167,9 @@ struct VersionTests {
         let (saved, _, _) = try await WorkflowHarness { Lab($0, Self.original) }.run(.live) { node in
             try await node.create("lab", "a", input: #"{"start":0}"#)
             _ = try await node.settle("lab", "a")
-            guard case .document(let saved) = try await node.perform("lab", "a", .savedRun) else { return "" }
+            guard case .document(let saved) = try await node.perform("lab", "a", .read(ReadSavedRun())) else {
+                return ""
+            }
             return saved.text
         }
         let log = EffectLog()

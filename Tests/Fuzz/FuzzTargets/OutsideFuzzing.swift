@@ -61,7 +61,7 @@ extension FuzzTarget {
         let words = String(decoding: bytes, as: UTF8.self).split(separator: " ", maxSplits: 1)
         guard words.count == 2, let route = try? HTTPRoute(method: String(words[0]), uri: String(words[1]))
         else { return nil }
-        guard case .actor(let address, .describe) = route else { return nil }
+        guard case .actor(let address, .describe, _) = route else { return nil }
         let plain = address.key.description
         // A key that resembles a route suffix cannot be addressed by its plain path.
         guard !plain.hasSuffix("/history"), !plain.contains("/actions/"), !plain.contains("/queues/"),
@@ -70,7 +70,7 @@ extension FuzzTarget {
             return nil
         }
         let again = try? HTTPRoute(method: "GET", uri: "/actors/\(address.kind.name)/\(plain)")
-        return again == route ? nil : "the path of \(address) leads elsewhere"
+        return again == .actor(address, .describe) ? nil : "the path of \(address) leads elsewhere"
     }
 
     /// A sequence of frames, each described by two bytes. An assembled message never exceeds the limit.

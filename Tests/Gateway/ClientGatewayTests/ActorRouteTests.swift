@@ -16,7 +16,7 @@ struct ActorRouteTests {
     @Test("The key is one segment whatever it contains")
     func theKeyIsOneSegmentWhateverItContains() throws {
         #expect(try route("a,database") == .actor(address("a", "database"), .describe))
-        #expect(try route("a/database") == .actor(address("a"), .database(.describe)))
+        #expect(try route("a/database") == .actor(address("a"), DatabaseRequest(.describe).definition))
         #expect(try route("a,events,tick") == .actor(address("a", "events", "tick"), .describe))
         #expect(try route("a%2Cb,c%2Fd,") == .actor(address("a,b", "c/d", ""), .describe))
         #expect(try route("") == .actor(address(""), .describe))
@@ -28,7 +28,7 @@ struct ActorRouteTests {
     func namesMayBeRouteWords() throws {
         #expect(
             try route("a/events/history") == .events(address("a"), "history", after: nil, unlessActor: nil))
-        #expect(try route("a/actions/await", "POST") == .actor(address("a"), .action("await")))
+        #expect(try route("a/actions/await", "POST") == .actor(address("a"), .action, ["name": "await"]))
     }
 
     @Test(

@@ -1,6 +1,7 @@
 import Apus
 import ApusBase
 import ApusCLI
+import ApusProtocol
 import ApusServer
 import Foundation
 import Linearizability

@@ -168,7 +168,7 @@ package final class FakeActorService: ActorService {
         case .connection: return .failure(ActorError(.connectionsUnsupported, "the kind has no connections"))
         case .readStream: return .failure(ActorError(.streamNotFound, "the actor has no streams"))
         case .http: return .failure(ActorError(.routeNotFound, "the kind does not implement onRequest"))
-        case .history, .previousHistory, .savedRun, .firings, .contents:
+        case .history, .read:
             guard state.counters[address] != nil else { return .failure(.notFound(address)) }
             return .success(.document(Payload("{\"entries\":[]}")))
         case .destroy:

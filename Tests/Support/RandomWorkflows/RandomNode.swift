@@ -164,7 +164,7 @@ struct RandomNode {
 
     /// Returns the stored run, or nil if it has ended.
     mutating func saved() -> String? {
-        sendRequest("scripted", "a", .savedRun)
+        sendRequest("scripted", "a", .read(ReadSavedRun()))
         runUntilIdle()
         guard case .success(.document(let run))? = answers.all.withLock({ $0[lastRequestNumber] }),
             let hasEnded = try? SavedRun(line: run.text).hasEnded, !hasEnded

@@ -370,7 +370,7 @@ final class ActorRestoreTests {
         address = try #require(ActorAddress(path: "meter/a"))
         func tick() async throws -> ActorReply {
             try await performRequest(.action("plan", input: .null))
-            while case .document(let firings) = try await performRequest(.firings),
+            while case .document(let firings) = try await performRequest(.read(ListFirings())),
                 !firings.text.contains("completed")
             {
                 await Task.yield()

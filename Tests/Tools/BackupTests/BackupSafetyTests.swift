@@ -130,15 +130,18 @@ final class BackupSafetyTests {
         let words = ["history", "actions", "queues", "database", "events", "await", "query"] + Steering.names
         for parts in words.flatMap({ [[$0], ["u", $0], ["u", $0, "x1"], [$0, $0, $0]] }) {
             let address = ActorAddress(kind: try ActorKind("note"), key: try ActorKey(parts))
-            let requests: [(String, String, HTTPRoute.Verb)] = [
+            let requests: [(String, String, OperationDefinition)] = [
                 ("GET", "", .describe), ("DELETE", "", .destroy), ("GET", "/history", .history),
-                ("POST", "/pause", .steer("pause")), ("POST", "/await", .awaitRun),
-                ("POST", "/database/query", .database(.query)), ("POST", "/actions/a", .action("a")),
+                ("POST", "/pause", Steering(.pause(reason: "")).definition), ("POST", "/await", .awaitRun),
+                ("POST", "/database/query", DatabaseRequest(.query, Payload("{}")).definition),
+                ("POST", "/actions/a", .action),
             ]
             for (method, suffix, verb) in requests {
                 let path = address.requestPath + suffix
                 for uri in [path, try #require(ActorAddress.firstForm(of: path))] {
-                    #expect(try HTTPRoute(method: method, uri: uri) == .actor(address, verb))
+                    #expect(
+                        try HTTPRoute(method: method, uri: uri)
+                            == .actor(address, verb, verb == .action ? ["name": "a"] : [:]))
                 }
             }
         }

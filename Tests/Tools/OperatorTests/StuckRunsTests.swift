@@ -1,5 +1,6 @@
 import ApusBase
 import ApusCLI
+import ApusProtocol
 import Foundation
 import Testing
 

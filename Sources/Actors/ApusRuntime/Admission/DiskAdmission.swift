@@ -36,11 +36,11 @@ extension ActorRequest.Operation {
         switch self {
         case .action(let name, _): return !kind.queries.contains(name)
         case .http(let request): return !["GET", "HEAD", "OPTIONS"].contains(request.method)
-        case .database: return traits.scope != .read
+        case .database: return definition.scope != .read
         case .steer(let steering):
             if case .restore = steering.command { return true }
             return false
-        default: return traits.activation == .creates
+        default: return definition.activation == .creates
         }
     }
 }

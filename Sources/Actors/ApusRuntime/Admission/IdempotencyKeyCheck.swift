@@ -32,25 +32,22 @@ extension ActorRequest {
     /// A digest of the request's operation, input and caller. It excludes timeouts, which may differ in a
     /// retry.
     var fingerprint: RequestFingerprint {
-        let (names, body): ([String], Payload?) =
+        let names: [String] =
             switch operation {
-            case .getOrCreate(let input): (["get-or-create"], input)
-            case .create(let input): (["create"], input)
-            case .action(let name, let input): (["action", name], input)
-            case .send(let queue, let body, let options): (["send", queue] + options.names, body)
-            case .request(let queue, let body, _, let options): (["request", queue] + options.names, body)
-            case .destroy: (["destroy"], nil)
+            case .getOrCreate: ["get-or-create"]
+            case .create: ["create"]
+            case .action(let name, _): ["action", name]
+            case .send(let queue, _, let options): ["send", queue] + options.names
+            case .request(let queue, _, _, let options): ["request", queue] + options.names
             // The body need not be JSON, so it is compared byte for byte.
             case .http(let request):
-                (["http", request.method, request.target, String(XXH64.hash(request.body))], nil)
-            case .steer(let steering): (["manage", steering.name], steering.document)
-            case .connection(let request): (["connection", request.command.rawValue], request.document)
-            case .database(let request): (["database", request.command.rawValue], request.document)
-            case .describe, .history, .previousHistory, .savedRun, .firings, .contents, .awaitRun,
-                .readStream:
-                (["read"], nil)
+                ["http", request.method, request.target, String(XXH64.hash(request.body))]
+            case .steer(let steering): ["manage", steering.name]
+            case .connection(let request): ["connection", request.command.rawValue]
+            case .database(let request): ["database", request.command.rawValue]
+            default: [operation.definition.name]
             }
-        return RequestFingerprint(names: names, json: (body ?? .null).bytes, caller: caller)
+        return RequestFingerprint(names: names, json: operation.input.bytes, caller: caller)
     }
 
     fileprivate func isRetry(of entry: DeduplicationCore.Entry) -> Bool {

@@ -245,19 +245,8 @@ final class StepClaims {
 
     // MARK: Descriptions
 
-    /// Adds the member `limits` to the description of an actor whose steps wait for limits.
-    func addingLimits(of actor: DescribedActor, to description: Payload) -> Payload {
-        let id =
-            switch actor {
-            case .live(let actor): actor.id
-            case .stored(let actor, _): actor.id
-            }
-        let keys = Set(self[id].filter { $0.phase == .waitingForLimit }.compactMap(\.record.limit))
-        guard !keys.isEmpty else { return description }
-        var json = JSONText()
-        json.array { json in
-            for key in keys.sorted() { json.element { $0.object { $0.member("key") { $0.string(key) } } } }
-        }
-        return Payload(Array(description.bytes.dropLast()) + Array(",\"limits\":".utf8) + json.bytes + [0x7D])
+    /// The keys of the limits for which an actor's steps wait, in order.
+    func awaitedLimits(of actor: ActorID) -> [String] {
+        Set(self[actor].filter { $0.phase == .waitingForLimit }.compactMap(\.record.limit)).sorted()
     }
 }

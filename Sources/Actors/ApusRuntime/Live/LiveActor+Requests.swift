@@ -16,7 +16,7 @@ extension LiveActor {
         do { try DiskAdmission(shard: shard).check(request, to: kind) } catch {
             return request.reply(.failure(error))
         }
-        if let refusal = lifecycle.rejection, request.request.operation.traits.needsCode {
+        if let refusal = lifecycle.rejection, request.request.operation.definition.needsCode {
             return rejectParked(request, refusal)
         }
         if let sender = request.sender { run.note(caller: sender) }
@@ -63,7 +63,7 @@ extension LiveActor {
             return replyToRead(
                 request, with: .failure(ActorError(.duplicateKey, "actor \(address) already exists")))
         }
-        replyToRead(request, with: .success(.created(isCreator, ActorDescription.of(self))))
+        replyToRead(request, with: .success(.created(isCreator, Payload(encoding: ActorDocument(self)))))
     }
 
     /// Handles a duplicate request. Returns false if the request is new.

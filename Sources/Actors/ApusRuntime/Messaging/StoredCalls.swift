@@ -116,7 +116,7 @@ final class StoredCalls {
     func execute(_ message: ActorMessage, _ place: InboxPosition) {
         guard case .call(let action, let input) = message.content else { return }
         let child = action == ChildCall.action ? try? ChildCall.decode(input) : nil
-        var operation = ActorRequest.Operation(calling: action, input: Payload(input))
+        var operation = ActorRequest.Operation(forwarded: action, input: Payload(input))
         if let child {
             do {
                 guard let chosen = try self.operation(for: child, message) else {
@@ -137,7 +137,7 @@ final class StoredCalls {
         request.actorTrace = message.trace
         let isSteered = child != nil && operation.isSteering
         // A call that awaits a run passes its optional timeout as the input.
-        let isWait = action == ActorRequest.Operation.awaitRunAction
+        let isWait = action == OperationDefinition.awaitRun.action
         let limit = isWait ? UInt64(String(decoding: input, as: UTF8.self)) : nil
         // No client has this token, so no client can abandon the request.
         let work = ShardRequest(
@@ -190,7 +190,7 @@ final class StoredCalls {
             return retries.append((message, place.source, place.number))
         }
         if case .call(let action, let input) = message.content, case .failure(let error) = result,
-            case .steer(let steering) = ActorRequest.Operation(calling: action, input: Payload(input))
+            case .steer(let steering) = ActorRequest.Operation(forwarded: action, input: Payload(input))
         {
             // If the parent has ended, only the log reports this error.
             shard.logger.warning(
@@ -220,7 +220,7 @@ extension ActorRequest.Operation {
 extension ActorMessage {
     fileprivate var startsRun: Bool {
         guard case .call(let action, let input) = content else { return false }
-        guard action == ChildCall.action else { return action == ActorRequest.Operation.startAction }
+        guard action == ChildCall.action else { return action == OperationDefinition.getOrCreate.action }
         if case .start? = try? ChildCall.decode(input).request { return true }
         return false
     }

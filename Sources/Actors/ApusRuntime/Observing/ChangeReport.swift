@@ -11,7 +11,7 @@ struct ActorView {
     var now: UInt64 = 0
     /// Whether the actor has pending operations, which cannot be reported until they are recorded.
     var hasPendingOperations = false
-    /// The JSON from `ActorDescription`.
+    /// The JSON from `ActorDocument`.
     var document = Payload.null.bytes
     /// The run's globally unique name.
     var run: [UInt8] = []
@@ -82,52 +82,26 @@ struct ChangeReport {
     }
 
     func delivery(of address: ActorAddress) -> EventDelivery {
-        var tail = JSONText()
-        tail.array { json in
-            for range in retained.ranges {
-                json.element { $0.raw("[\(range.lowerBound),\(range.upperBound - 1)]") }
-            }
+        let ranges = Payload(encoding: retained.ranges.map { [$0.lowerBound, $0.upperBound - 1] })
+        let room = max(Self.bytesMax - view.document.count - ranges.bytes.count - 200, Self.entryBytesMin)
+        let (always, shown) = (cancelledEntries.map(encode), entries.filter { !$0.operation.kind.isHidden })
+        let page = shown.lazy.map(encode).prefix(encodedWithin: room - Payload(encoding: always).bytes.count)
+        let isPartial = page.count < shown.count
+        var place = end
+        if isPartial, let last = shown.prefix(page.count).last {
+            (place.time, place.sequence) = (last.recordedAt, last.sequence)
         }
-        let head = view.document.count + tail.bytes.count + 200
-        let bytesMax = max(Self.bytesMax, head + Self.entryBytesMin) - tail.bytes.count - 200
-        var (place, isPartial) = (end, false)
-        var json = JSONText()
-        json.object { json in
-            json.member("actor") { $0.raw(view.document) }
-            json.member("entries") { json in
-                json.array { json in
-                    for entry in cancelledEntries { json.element { write(entry, &$0) } }
-                    let count = write(within: bytesMax, &json)
-                    guard count < entries.count else { return }
-                    isPartial = true
-                    (place.time, place.sequence) = (
-                        entries[count - 1].recordedAt, entries[count - 1].sequence
-                    )
-                }
-            }
-            json.member("retained") { $0.raw(tail.bytes) }
-            json.member("at") { $0.string(place.description) }
-            if isPartial { json.member("more") { $0.raw("true") } }
-        }
+        let payload = Payload.object([
+            "actor": Payload(view.document).verbatim, "entries": always + page, "retained": ranges.verbatim,
+            "at": place.description, "more": isPartial.ifTrue,
+        ])
         return EventDelivery(
-            actor: address, event: ClientWire.changes, payload: Payload(json.bytes),
-            position: place.description, isPartial: isPartial)
+            actor: address, event: ClientWire.changes, payload: payload, position: place.description,
+            isPartial: isPartial)
     }
 
-    /// - Returns: the number of entries that were written or skipped; at least one if there are any.
-    private func write(within bytesMax: Int, _ json: inout JSONText) -> Int {
-        var isFirst = true
-        for (index, entry) in entries.enumerated() where !entry.operation.kind.isHidden {
-            let isWritten = json.element(within: isFirst ? .max : bytesMax) { write(entry, &$0) }
-            guard isWritten else { return index }
-            isFirst = false
-        }
-        return entries.count
-    }
-
-    private func write(_ entry: HistoryEntry, _ json: inout JSONText) {
-        let isCancelled = ActorDescription.isInside(entry, of: cancelled)
+    private func encode(_ entry: HistoryEntry) -> Payload.Verbatim {
         let name = view.lineage.stepName(view.run, entry.sequence)
-        ActorDescription.write(entry, name, isCancelled: isCancelled, &json)
+        return Payload(encoding: EntryDocument(entry, run: name, cancelled: cancelled), depth: 2).verbatim
     }
 }

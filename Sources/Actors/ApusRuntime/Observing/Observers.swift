@@ -198,14 +198,15 @@ final class Observers {
             (view.actorID, view.hasPendingOperations, run) = (
                 actor.id.rawValue, !actor.commit.isEmpty, actor.run.record
             )
-            view.document = ActorDescription.of(actor).bytes
+            view.document = Payload(encoding: ActorDocument(actor)).bytes
         } else {
             guard let stored = try shard.store.actor(at: address, in: partition.id), !stored.isTombstone
             else {
                 return view
             }
             (view.actorID, run) = (stored.id.rawValue, try stored.runRecord())
-            view.document = try DescribedActor.stored(stored, partition).description(in: shard).bytes
+            view.document =
+                Payload(encoding: try DescribedActor.stored(stored, partition).description()).bytes
         }
         let (id, lineage) = (ActorID(rawValue: view.actorID), run?.lineage ?? RunLineage())
         (view.steeredAt, view.lineage) = (run?.steering.last?.time ?? 0, lineage)

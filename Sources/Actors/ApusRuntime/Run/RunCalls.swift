@@ -38,7 +38,7 @@ struct RunCalls {
     ) throws {
         let (node, recorded) = try run.visit(name, .call, in: scope)
         let needsRun =
-            outgoing.action == ActorRequest.Operation.awaitRunAction
+            outgoing.action == OperationDefinition.awaitRun.action
             || OutgoingCall.queue(requestedBy: outgoing.action) != nil
         switch recorded {
         case .call(_, _, .answered(let reply)): call.resume(.success(reply))

@@ -1,4 +1,5 @@
 import Apus
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusStorage
@@ -9,34 +10,56 @@ enum DescribedActor {
     case live(LiveActor)
     case stored(StoredActor, OwnedPartition)
 
-    func description(in shard: Shard) throws -> Payload {
+    var id: ActorID { location.id }
+    var address: ActorAddress { location.address }
+    var partition: OwnedPartition { location.partition }
+    var store: any HostStore { partition.shard.store }
+    var kind: any ActorKindDefinition { get throws { try partition.shard.kind(address) } }
+    /// The actor if it is in memory. Its data can then be newer than the state store.
+    var inMemory: LiveActor? { if case .live(let actor) = self { actor } else { nil } }
+
+    private var location: (id: ActorID, address: ActorAddress, partition: OwnedPartition) {
+        switch self {
+        case .live(let actor): (actor.id, actor.address, actor.partition)
+        case .stored(let actor, let partition): (actor.id, actor.address, partition)
+        }
+    }
+
+    func storedItems(_ space: ItemSpace) throws -> [StoredItem] {
+        try store.items(of: id, in: partition.id, space: space)
+    }
+
+    func run() throws -> RunRecord? {
+        if case .stored(let actor, _) = self { try actor.runRecord() } else { inMemory?.run.record }
+    }
+
+    func isKept() throws -> Bool {
+        if let actor = inMemory { return try actor.parts.retention.isKept(actor) }
+        return try store.item(RetentionItem.keptID, of: id, in: partition.id, space: .retention) != nil
+    }
+
+    func mailbox() throws -> MailboxCore {
+        try inMemory?.parts.queues.mailbox
+            ?? storedItems(.message).reduce(into: MailboxCore()) {
+                $0.restore(try QueuedMessage.decode($1.body))
+            }
+    }
+
+    func description() throws -> ActorDocument {
+        var document: ActorDocument
         switch self {
         case .live(let actor):
             // A client that has seen the run waiting must find it at the same place after a crash.
             actor.recordProgress()
-            // Bulk deletion relies on this value, so a failed read must fail the description.
-            _ = try actor.parts.retention.isKept(actor)
-            return ActorDescription.of(actor)
+            document = ActorDocument(actor)
         case .stored(let actor, let partition):
-            return try ActorDescription.of(
-                actor, messages: shard.store.items(of: actor.id, in: partition.id, space: .message),
-                undelivered: shard.store.items(of: actor.id, in: partition.id, space: .undelivered),
-                shard.store.schedules(of: actor.id, in: partition.id),
-                parking: partition.actors.unreadable[actor.id],
-                attributes: shard.store.attributeItem(of: actor.id, in: partition.id),
-                retention: RetentionStatus(of: actor, in: partition))
+            document = try ActorDocument(
+                actor, in: partition.id, store, parking: partition.actors.unreadable[id])
+            document.add(try mailbox(), try UndeliveredMessages(storedItems(.undelivered)))
+            document.expiresAt = try partition.sweeper.expiry.expiry(of: actor)?.instant
         }
-    }
-
-    /// Returns the recent firings of the actor's schedules.
-    func firings(in shard: Shard) throws -> Payload {
-        switch self {
-        case .live(let actor):
-            return ScheduleDescription.firings(actor.parts.schedules.table, of: actor.address)
-        case .stored(let actor, let partition):
-            let table = try shard.store.schedules(of: actor.id, in: partition.id)
-            return ScheduleDescription.firings(table, of: actor.address)
-        }
+        document.kept = try isKept().ifTrue
+        return document
     }
 
     func savedRun(in shard: Shard) throws -> SavedRun {
@@ -55,31 +78,22 @@ enum DescribedActor {
     }
 
     /// - Parameter isPrevious: whether to return the history of the previous run instead.
-    func history(in shard: Shard, isPrevious: Bool = false) throws -> Payload {
-        switch self {
-        case .live(let actor):
-            actor.recordProgress()
-            let lineage = isPrevious ? actor.run.record.lineage.ofPrevious : actor.run.record.lineage
-            var entries = isPrevious ? actor.run.previousEntries : actor.run.history.entries
-            // An actor whose run has ended wakes without its history.
-            if isPrevious
-                ? entries == nil : actor.run.record.status.hasEnded && actor.run.history.entryCount == 0
-            {
-                entries = try shard.store.history(
-                    of: actor.id, in: actor.partition.id, actor.run.record.lineage, isPrevious: isPrevious)
+    func history(isPrevious: Bool = false) throws -> HistoryDocument {
+        inMemory?.recordProgress()
+        let run = try run()
+        let current = run?.lineage ?? RunLineage()
+        var loaded = isPrevious ? inMemory?.run.previousEntries : inMemory?.run.history.entries
+        // An actor whose run has ended wakes without its history.
+        if !isPrevious, run?.status.hasEnded == true, loaded?.isEmpty == true { loaded = nil }
+        let entries = try loaded ?? store.history(of: id, in: partition.id, current, isPrevious: isPrevious)
+        let lineage = isPrevious ? current.ofPrevious : current
+        let name = LiveActor.runName(store.identity, address, id, lineage)
+        let cancelled = ActorDescription.cancelledBranches(entries)
+        return HistoryDocument {
+            ($0.kind, $0.key, $0.steering) = (address.kind.name, address.key.parts, run?.commandDocuments)
+            $0.entries = entries.filter { !$0.operation.kind.isHidden }.map {
+                EntryDocument($0, run: lineage.stepName(name, $0.sequence), cancelled: cancelled)
             }
-            return ActorDescription.history(
-                of: actor.address, actor.id, lineage, entries ?? [], actor.run.record.steering,
-                in: shard.store.identity)
-        case .stored(let actor, let partition):
-            let run = try actor.runRecord()
-            let lineage = run?.lineage ?? RunLineage()
-            let entries = try shard.store.history(
-                of: actor.id, in: partition.id, lineage, isPrevious: isPrevious)
-            return ActorDescription.history(
-                of: actor.address, actor.id, isPrevious ? lineage.ofPrevious : lineage, entries,
-                run?.steering ?? [],
-                in: shard.store.identity)
         }
     }
 }

@@ -45,25 +45,29 @@ extension Shard {
 
     private func mustWait(_ request: ShardRequest, for actor: LiveActor) -> Bool {
         actor.lifecycle.isLeaving
-            || actor.turn != nil && request.request.operation.traits.activation != .never
+            || actor.turn != nil && request.request.operation.definition.activation != .never
     }
 
     private func route(_ request: ShardRequest, in partition: OwnedPartition) throws {
         let address = request.request.target
         if address.isLimit { return try partition.limiter.perform(request) }
+        let needed = request.request.operation.definition.since
+        guard needed == .v1 || store.formatVersion >= needed else {
+            throw ActorError.upgradePending("this operation", needs: needed)
+        }
         switch request.request.operation {
         case .describe:
-            try describe(request, partition) {
-                partition.claims.addingLimits(of: $0, to: try $0.description(in: self))
+            try describe(request, partition) { actor in
+                var description = try actor.description()
+                description.limits =
+                    partition.claims.awaitedLimits(of: actor.id).map { ["key": .string($0)] as JSONValue }
+                    .nonEmpty
+                return description
             }
-        case .history: try describe(request, partition) { try $0.history(in: self) }
-        case .previousHistory: try describe(request, partition) { try $0.history(in: self, isPrevious: true) }
-        case .firings: try describe(request, partition) { try $0.firings(in: self) }
-        case .contents(let query):
-            try describe(request, partition) {
-                try ActorContents(actor: $0, address: address, shard: self).answer(query)
-            }
-        case .savedRun: try describe(request, partition) { Payload(try $0.savedRun(in: self).line()) }
+        case .history: try describe(request, partition) { try $0.history() }
+        case .read(let operation):
+            guard let reader = operation as? any ActorReader else { throw ActorError.internalError }
+            try describe(request, partition) { try reader.read($0) }
         case .awaitRun: try awaitRun(request, partition)
         case .readStream(let input):
             _ = try kind(address)
@@ -74,9 +78,11 @@ extension Shard {
         case .connection(let use):
             if try !partition.connections.serve(use, request) { try perform(request, partition) }
         case .steer(let steering): try steer(request, partition, steering)
-        case .action(let name, _):
+        case .action(let name, let input):
             let kind = try kind(address)
             guard kind.actions.contains(name) else {
+                // Report the validation error of a reserved action that an older node has forwarded.
+                _ = try ActorRequest.Operation(calling: name, input: input)
                 throw ActorError.actionNotFound(name, kind: address.kind, known: kind.actions)
             }
             if request.request.stream == nil, kind.streamActions.contains(name) {
@@ -98,7 +104,7 @@ extension Shard {
     }
 
     private func perform(_ request: ShardRequest, _ partition: OwnedPartition) throws {
-        let creates = request.request.operation.traits.activation == .creates
+        let creates = request.request.operation.definition.activation == .creates
         if creates { try checkBacklog(for: request) }
         let address = request.request.target
         let actor: LiveActor
@@ -140,7 +146,7 @@ extension Shard {
             let made = try partition.actors.create(
                 address, input: input?.bytes, by: request.request, for: request.request.operation,
                 replacing: tombstone)
-            let reply = ActorReply.created(true, ActorDescription.of(made))
+            let reply = ActorReply.created(true, Payload(encoding: ActorDocument(made)))
             whenCommitted(partition, .call { request.reply(.success(reply)) })
         }
     }
@@ -158,22 +164,18 @@ extension Shard {
     }
 
     private func describe(
-        _ request: ShardRequest, _ partition: OwnedPartition, _ read: (DescribedActor) throws -> Payload
+        _ request: ShardRequest, _ partition: OwnedPartition, _ read: (DescribedActor) throws -> any Encodable
     ) throws {
         let actor = try lookUp(request.request.target, in: partition)
         // Read now and sent after the commit, because a crash may undo later changes (A12).
         let position: LogPosition? = if case .stored = actor { .zero } else { nil }
-        replyToRead(request, with: .success(.document(try read(actor))), at: position)
+        replyToRead(request, with: .success(.document(Payload(encoding: try read(actor)))), at: position)
     }
 
     /// Waits for the end of a run, whose actor need not stay in memory.
     private func awaitRun(_ request: ShardRequest, _ partition: OwnedPartition) throws {
         let address = request.request.target
-        let run =
-            switch try lookUp(address, in: partition) {
-            case .live(let actor): Optional(actor.run.record)
-            case .stored(let stored, _): try stored.runRecord()
-            }
+        let run = try lookUp(address, in: partition).run()
         if let run, run.status.hasEnded { return replyToRead(request, with: run.outcome(of: address)) }
         partition.actors.slot(at: address)?.queue.expire(at: reading.monotonic)
         let queue = partition.actors.makeSlot(at: address).queue

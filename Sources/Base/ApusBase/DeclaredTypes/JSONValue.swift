@@ -15,6 +15,8 @@ package indirect enum JSONValue: Hashable, Sendable, Codable {
     case string(String)
     case array([JSONValue])
     case object([String: JSONValue])
+    /// JSON text that a document embeds without parsing it. Decoding never produces this case.
+    case encoded([UInt8])
 
     package init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()
@@ -75,6 +77,7 @@ package indirect enum JSONValue: Hashable, Sendable, Codable {
         case .number(let value): try container.encode(value)
         case .string(let value): try container.encode(value)
         case .array(let value): try container.encode(value)
+        case .encoded(let json): try container.encode(JSONValue(json))
         case .object(let value): try container.encode(value)
         }
     }

@@ -61,13 +61,10 @@ extension AccessRequest.Operation {
         case .http: self = .httpRequest
         case .connection(let request) where request.command != .list: self = .connect
         case .awaitRun: self = .awaitRun
-        case .readStream(let input):
-            let bytes = input.bytes
-            // The actor rejects an input without a name.
-            let name = (try? JSONSlice.members(of: bytes.span))?["name"]?.string(in: bytes.span)
-            self = .subscribe(event: name ?? "")
-        case _ where operation.traits.scope == .cancel: self = .cancelRun
-        case _ where [.read, .follow].contains(operation.traits.scope): self = .read
+        // The actor rejects an input without a name.
+        case .readStream(let input): self = .subscribe(event: input["name"]?.string ?? "")
+        case _ where operation.definition.scope == .cancel: self = .cancelRun
+        case _ where [.read, .follow].contains(operation.definition.scope): self = .read
         default: return nil
         }
     }

@@ -34,7 +34,7 @@ final class GatewayContext: Sendable {
     ) throws(ActorError) -> RequestToken {
         var request = request
         if case .key = request.identity { request.caller = try access.caller(credentials).identity }
-        let scope = request.operation.traits.scope
+        let scope = request.operation.definition.scope
         let operation = AccessRequest.Operation(request.operation)
         guard scope == .operate || scope == .cancel, let trail = configuration.audit else {
             let caller = try access.admit(
@@ -56,7 +56,7 @@ final class GatewayContext: Sendable {
         }
         var entry = AuditTrail.Entry(
             by: try access.caller(credentials).name ?? "", from: address(),
-            command: request.operation.traits.name,
+            command: request.operation.definition.label,
             actor: "\(request.target)")
         do throws(ActorError) {
             request.identify(try access.admit(credentials, for: scope, at: request.target, verdict: verdict))

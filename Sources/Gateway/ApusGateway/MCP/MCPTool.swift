@@ -159,34 +159,3 @@ package struct MCPTool: Sendable {
         }
     }
 }
-
-/// Reads a JSON value that the gateway has already validated.
-extension Payload {
-    private var whole: JSONSlice { JSONSlice(place: 0..<bytes.count) }
-
-    var string: String? {
-        let bytes = bytes
-        return whole.string(in: bytes.span)
-    }
-
-    fileprivate var strings: [String]? {
-        let bytes = bytes
-        return whole.strings(in: bytes.span)
-    }
-
-    fileprivate var integer: UInt64? {
-        let bytes = bytes
-        return whole.integer(in: bytes.span)
-    }
-
-    /// The members of an object that are not null; nil for any other value.
-    var members: [String: Payload]? {
-        let bytes = bytes
-        guard let slices = try? JSONSlice.members(of: bytes.span) else { return nil }
-        var members: [String: Payload] = [:]
-        for (name, slice) in slices where !slice.isNull(in: bytes.span) {
-            members[name] = slice.payload(in: bytes.span)
-        }
-        return members
-    }
-}

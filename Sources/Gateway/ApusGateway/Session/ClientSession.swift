@@ -69,7 +69,10 @@ package struct ClientSession: Sendable {
                 return .close(.violation("request id \(id) is already in use"))
             }
             if let refusal = refusal(ofStream: request) { return .send(.error(id: id, refusal)) }
-            let submitted = request.actorRequest(session: session)
+            let submitted: ActorRequest
+            do { submitted = try request.actorRequest(session: session) } catch {
+                return .send(.error(id: id, error))
+            }
             guard inFlight.insert(id, submitted.operation, bytes: bytes) else {
                 return .send(.error(id: id, .tooManyWaiting(limits)))
             }

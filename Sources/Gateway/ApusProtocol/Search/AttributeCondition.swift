@@ -86,30 +86,22 @@ extension AttributeValue.Content {
     }
 }
 
-extension JSONText {
-    package mutating func attribute(_ value: AttributeValue?) {
-        switch value?.content {
-        case nil: raw("null")
-        case let content?:
-            switch content {
-            case .string, .date: string(content.text)
-            case .integer, .number, .boolean: raw(content.text)
-            }
+extension AttributeValue {
+    var json: JSONValue {
+        switch content {
+        case .string, .date: .string(content.text)
+        case .integer, .number, .boolean: .encoded(Array(content.text.utf8))
         }
     }
+}
 
+extension AttributeRecord {
     /// An object with a member for each attribute.
-    package mutating func attributes(_ record: AttributeRecord) {
-        object { json in
-            for attribute in record.attributes {
-                json.member(attribute.name) { json in
-                    guard attribute.isList else { return json.attribute(attribute.values.first) }
-                    json.array { json in
-                        for value in attribute.values { json.element { $0.attribute(value) } }
-                    }
-                }
-            }
+    package var json: JSONValue {
+        let values: [JSONValue] = attributes.map {
+            $0.isList ? .array($0.values.map(\.json)) : $0.values.first?.json ?? .null
         }
+        return .ordered(JSONMembers(pairs: zip(attributes, values).map { ($0.name, $1) }))
     }
 }
 

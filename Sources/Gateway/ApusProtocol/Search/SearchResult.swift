@@ -98,37 +98,20 @@ package struct SearchResult: Hashable, Sendable {
                 ($0?.bytes ?? []).lexicographicallyPrecedes($1?.bytes ?? [])
             }
         }
-        var json = JSONText()
-        json.object { json in
-            json.member("count") { $0.raw("\(count)") }
-            json.member("groups") { json in
-                json.array { json in
-                    for (values, group) in sorted.prefix(search.limit) {
-                        json.element { Self.write(group, Array(zip(search.groupings ?? [], values)), &$0) }
-                    }
-                }
+        var document = CountsDocument()
+        (document.count, document.more) = (count, sorted.count > search.limit)
+        document.unindexed = unindexed > 0 ? unindexed : nil
+        document.groups = sorted.prefix(search.limit).map { values, group in
+            let members = JSONMembers(
+                pairs: zip(search.groupings ?? [], values).map { ("\($0)", $1?.json ?? JSONValue.null) })
+            return CountsDocument.Group {
+                ($0.values, $0.count, $0.oldest) = (
+                    .ordered(members), group.count, group.oldest?.since.instant
+                )
+                ($0.example, $0.message) = (group.oldest?.address.description, group.oldest?.message)
             }
-            json.member("more") { $0.raw("\(sorted.count > search.limit)") }
-            if unindexed > 0 { json.member("unindexed") { $0.raw("\(unindexed)") } }
         }
-        return Payload(json.bytes)
-    }
-
-    private static func write(
-        _ group: Group, _ values: [(ActorGrouping, AttributeValue?)], _ json: inout JSONText
-    ) {
-        json.object { json in
-            json.member("values") { json in
-                json.object { json in
-                    for (name, value) in values { json.member("\(name)") { $0.attribute(value) } }
-                }
-            }
-            json.member("count") { $0.raw("\(group.count)") }
-            guard let oldest = group.oldest else { return }
-            json.member("oldest") { $0.time(oldest.since) }
-            json.member("example") { $0.string("\(oldest.address)") }
-            if let message = oldest.message { json.member("message") { $0.string(message) } }
-        }
+        return Payload(encoding: document)
     }
 
     // MARK: Between nodes

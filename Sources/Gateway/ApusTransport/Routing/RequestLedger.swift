@@ -162,7 +162,7 @@ extension RequestFrame.Operation {
     /// Whether executing the operation could crash a node. Other operations are resent without a limit.
     fileprivate var mayCrashNode: Bool {
         switch self {
-        case .call, .create, .destroy: true
+        case .call, .create, .destroy: !isReadOnly
         case .send, .request, .get, .history: false
         }
     }
@@ -170,6 +170,9 @@ extension RequestFrame.Operation {
     var isReadOnly: Bool {
         switch self {
         case .get, .history: true
+        case .call(let action, _):
+            OperationDefinition.named(action: action).map { [.never, .watches].contains($0.activation) }
+                ?? false
         default: false
         }
     }

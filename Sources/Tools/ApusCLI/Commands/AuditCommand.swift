@@ -1,3 +1,4 @@
+import ApusProtocol
 import ArgumentParser
 
 struct AuditCommand: AsyncParsableCommand {

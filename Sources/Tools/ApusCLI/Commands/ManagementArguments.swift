@@ -2,7 +2,6 @@ import ApusBase
 import ApusProtocol
 import ArgumentParser
 import Foundation
-import NIOHTTP1
 
 /// The targets of a management command, and the name to record with it.
 struct ManagementArguments: ParsableArguments {
@@ -77,7 +76,6 @@ extension NodeConnection {
     /// Sends a command with an idempotency key, so that it takes effect once even if it is retried.
     package func steer(_ address: ActorAddress, _ steering: Steering) async throws(OperatorFailure) -> [UInt8]
     {
-        try await sendWithRetries(
-            .POST, "\(address.requestPath)/\(steering.name)", steering.document.bytes, key: UUID().uuidString)
+        try await perform(.steer(steering), on: address, key: UUID().uuidString)
     }
 }

@@ -22,9 +22,8 @@ struct QueuesCommand: AsyncParsableCommand {
             let address = try target.address
             try await common.perform { node in
                 if let queue { return try await showMessages(in: queue, of: address, node) }
-                let bytes = try await node.get("\(address.requestPath)/queues")
+                let (document, bytes) = try await node.read(ListQueues(), of: address)
                 if common.json { return Console.print(json: bytes) }
-                let document: QueuesDocument = try node.decode(from: bytes)
                 var table = TextTable([
                     ("QUEUE", .left), ("MESSAGES", .right), ("CAPACITY", .right), ("DEAD LETTERS TO", .left),
                 ])
@@ -36,15 +35,13 @@ struct QueuesCommand: AsyncParsableCommand {
         private func showMessages(
             in queue: String, of address: ActorAddress, _ node: NodeConnection
         ) async throws {
-            let name = queue.addingPercentEncoding(withAllowedCharacters: .alphanumerics) ?? queue
             var table = TextTable([
                 ("ID", .right), ("ENQUEUED", .left), ("DELAYED UNTIL", .left), ("PRIORITY", .right),
                 ("BODY", .left),
             ])
             var after: UInt64? = 0
             while let last = after {
-                let bytes = try await node.get("\(address.requestPath)/queues/\(name)?after=\(last)")
-                let page: MessagesDocument = try node.decode(from: bytes)
+                let (page, bytes) = try await node.read(ListMessages(queue: queue, after: last), of: address)
                 if common.json { Console.print(json: bytes) }
                 for message in page.messages { table.add(message.cells) }
                 after = page.more ? page.messages.last?.id : nil
@@ -108,33 +105,17 @@ extension ManagementArguments {
     }
 }
 
-private struct QueuesDocument: Decodable, Sendable {
-    struct Queue: Decodable, Sendable {
-        var name: String
-        var count: Int
-        var capacity: Int?
-        var deadLetter: String?
-
-        var cells: [String] { [name, String(count), capacity.map(String.init) ?? "", deadLetter ?? ""] }
+extension ListQueues.Queue {
+    fileprivate var cells: [String] {
+        [name, String(count), capacity.map(String.init) ?? "", deadLetter ?? ""]
     }
-    var queues: [Queue]
 }
 
-private struct MessagesDocument: Decodable, Sendable {
-    struct Message: Decodable, Sendable {
-        var id: UInt64
-        var body: JSONValue?
-        var enqueuedAt: Instant
-        var availableAt: Instant?
-        var priority: Int
-
-        var cells: [String] {
-            [
-                String(id), Phrases.time(enqueuedAt), availableAt.map { Phrases.time($0) } ?? "",
-                String(priority), Phrases.brief(body),
-            ]
-        }
+extension ListMessages.Message {
+    fileprivate var cells: [String] {
+        [
+            String(id), Phrases.time(enqueuedAt), availableAt.map { Phrases.time($0) } ?? "",
+            String(priority), Phrases.brief(body),
+        ]
     }
-    var messages: [Message]
-    var more: Bool
 }

@@ -3,7 +3,6 @@ import ApusProtocol
 import ApusTransport
 import ArgumentParser
 import Foundation
-import NIOHTTP1
 
 extension RunsCommand {
     struct Await: AsyncParsableCommand {
@@ -52,8 +51,8 @@ extension RunsCommand {
         }
 
         private func awaitOne(_ address: ActorAddress, _ node: NodeConnection) async throws {
-            let (method, body): (HTTPMethod, String) = input.map { (.PUT, $0) } ?? (.GET, "")
-            let document = try await node.sendWithRetries(method, address.requestPath, Array(body.utf8))
+            let document = try await node.perform(
+                input.map { .getOrCreate(input: Payload($0)) } ?? .describe, on: address)
             guard try node.decode(ActorDocument.self, from: document).run != nil else {
                 throw OperatorFailure.ended("\(address) has no run")
             }
@@ -93,7 +92,7 @@ extension RunsCommand {
         private func output(
             of address: ActorAddress, _ node: NodeConnection
         ) async throws(OperatorFailure) -> JSONValue {
-            let answer = try await node.sendWithRetries(.POST, "\(address.requestPath)/await")
+            let answer = try await node.perform(.awaitRun, on: address)
             return try node.decode(JSONValue.self, from: answer)["output"] ?? .null
         }
     }

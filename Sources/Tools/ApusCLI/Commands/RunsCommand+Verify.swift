@@ -88,7 +88,7 @@ struct OpenRuns: ParsableArguments {
         defer { try? file.close() }
         var count = 0
         try await node.forEachActor(selection.filter, usual: Self.open) { address, _ in
-            let run = try await node.get("\(address.requestPath)/history?form=stored")
+            let run = try await node.perform(.read(ReadSavedRun()), on: address)
             try file.write(contentsOf: run + [UInt8(ascii: "\n")])
             count += 1
         }

@@ -70,7 +70,7 @@ struct SQLCommand: AsyncParsableCommand {
         let address = try address
         try await common.perform { node in
             guard let statement = try statement else {
-                let bytes = try await node.get("\(address.requestPath)/database")
+                let bytes = try await node.perform(.database(DatabaseRequest(.describe)), on: address)
                 let database: DatabaseDocuments.Description = try node.decode(from: bytes)
                 if common.json { return Console.print(json: bytes) }
                 return Console.print(DatabaseText.describe(database))

@@ -51,14 +51,13 @@ struct SchedulesCommand: AsyncParsableCommand {
             let address = try target.address
             try await common.perform { node in
                 let actor: SchedulesPage.Actor = try node.decode(from: await node.actor(address))
-                let bytes = try await node.get("\(address.requestPath)/history?of=schedules")
+                let (document, bytes) = try await node.read(ListFirings(), of: address)
                 if common.json { return Console.print(json: bytes) }
                 var table = TextTable([
                     ("SCHEDULE", .left), ("ACTION", .left), ("RULE", .left), ("NEXT", .left),
                 ])
                 for schedule in actor.schedules ?? [] { table.add(schedule.cells) }
                 Console.print(table.isEmpty ? ["\(address) has no schedules"] : table.lines(.automatic))
-                let document: FiringsDocument = try node.decode(from: bytes)
                 guard !document.firings.isEmpty else { return }
                 var firings = TextTable([
                     ("WAS DUE", .left), ("SCHEDULE", .left), ("STATUS", .left), ("TOOK", .right),
@@ -96,14 +95,8 @@ private struct SchedulesPage: Decodable, Sendable {
     var next: String?
 }
 
-private struct ScheduleDocument: Decodable, Sendable {
-    var name: String
-    var action: String
-    var comes: String
-    var timeZone: String?
-    var next: Instant
-
-    var cells: [String] {
+extension ScheduleDocument {
+    fileprivate var cells: [String] {
         [
             Phrases.oneLine(name), action, timeZone.map { "\(comes) (\($0))" } ?? comes,
             "\(Phrases.time(next)), \(Phrases.until(next, .now))",
@@ -111,23 +104,12 @@ private struct ScheduleDocument: Decodable, Sendable {
     }
 }
 
-private struct FiringsDocument: Decodable, Sendable {
-    struct Firing: Decodable, Sendable {
-        var schedule: String
-        var due: Instant
-        var startedAt: Instant
-        var endedAt: Instant?
-        var status: String
-        var value: JSONValue?
-        var reason: String?
-
-        var cells: [String] {
-            [
-                Phrases.time(due), Phrases.oneLine(schedule), status,
-                endedAt.map { Phrases.duration($0 - startedAt) } ?? "",
-                reason.map(Phrases.oneLine) ?? Phrases.brief(value),
-            ]
-        }
+extension ListFirings.Firing {
+    fileprivate var cells: [String] {
+        [
+            Phrases.time(due), Phrases.oneLine(schedule), status,
+            endedAt.map { Phrases.duration($0 - startedAt) } ?? "",
+            reason.map(Phrases.oneLine) ?? Phrases.brief(value),
+        ]
     }
-    var firings: [Firing]
 }

@@ -2,7 +2,6 @@ import ApusBase
 import ApusProtocol
 import ApusTransport
 import Foundation
-import NIOHTTP1
 
 extension NodeConnection {
     /// The maximum number of export attempts. An export restarts if the node has dropped its snapshot.
@@ -16,9 +15,9 @@ extension NodeConnection {
     func query(
         _ sql: String, on address: ActorAddress, write: Bool
     ) async throws(OperatorFailure) -> [UInt8] {
-        let body = try Self.json(DatabaseDocuments.Query(sql: sql, write: write ? true : nil))
-        return try await send(
-            .POST, "\(address.requestPath)/database/query", body, key: nil, within: Self.largeChangeTime)
+        let query = Payload(encoding: DatabaseDocuments.Query(sql: sql, write: write.ifTrue))
+        return try await perform(
+            .database(.init(.query, query)), on: address, onceWithin: Self.largeChangeTime)
     }
 
     /// Downloads a consistent snapshot of an actor's database.
@@ -41,8 +40,7 @@ extension NodeConnection {
             var place = DatabaseDocuments.Place(offset: 0, snapshot: true)
             while true {
                 let piece: DatabaseDocuments.Piece = try decode(
-                    from: try await sendWithRetries(
-                        .POST, "\(address.requestPath)/database/read", try Self.json(place)))
+                    from: await perform(.database(.init(.read, Payload(encoding: place))), on: address))
                 guard place.version == nil || piece.version == place.version else { break }
                 try write(piece.bytes, place.offset)
                 (place.offset, place.version) = (place.offset + piece.bytes.count, piece.version)
@@ -54,7 +52,7 @@ extension NodeConnection {
 
     func replaceDatabase(of address: ActorAddress, with source: ImportSource) async throws(OperatorFailure) {
         for attempt in 1...Self.importAttemptsMax {
-            do { return try await upload(source, to: "\(address.requestPath)/database/replace") } catch {
+            do { return try await upload(source, to: address) } catch {
                 guard attempt < Self.importAttemptsMax, case .refused(let refusal) = error,
                     refusal.message.hasSuffix("expected offset 0")
                 else { throw error }
@@ -62,7 +60,7 @@ extension NodeConnection {
         }
     }
 
-    private func upload(_ source: ImportSource, to path: String) async throws(OperatorFailure) {
+    private func upload(_ source: ImportSource, to address: ActorAddress) async throws(OperatorFailure) {
         // The version distinguishes concurrent imports, and is the idempotency key of the last chunk.
         let version = UUID().uuidString
         for offset in stride(from: 0, to: source.size, by: DatabaseDocuments.pieceBytesMax) {
@@ -73,34 +71,30 @@ extension NodeConnection {
                 #"{"offset":\#(offset),"size":\#(source.size),"version":"\#(version)","bytes":""#.utf8)
             body += try source.read(count, at: offset).base64EncodedData()
             body += #""}"#.utf8
+            let chunk = ActorRequest.Operation.database(DatabaseRequest(.replace, Payload(body)))
             if offset + count == source.size {
-                try await finishUpload(body, to: path, key: version)
+                try await finishUpload(chunk, to: address, key: version)
             } else {
                 // Do not retry the first chunk, so that the node's rejection of the file is reported at once.
-                _ =
-                    offset == 0
-                    ? try await send(.POST, path, body) : try await sendWithRetries(.POST, path, body)
+                _ = try await perform(
+                    chunk, on: address, onceWithin: offset == 0 ? Self.responseTimeout : nil)
             }
         }
     }
 
     /// Repeats the last request until the node has stored or rejected the file.
-    private func finishUpload(_ body: [UInt8], to path: String, key: String) async throws(OperatorFailure) {
+    private func finishUpload(
+        _ chunk: ActorRequest.Operation, to address: ActorAddress, key: String
+    ) async throws(OperatorFailure) {
         let deadline = ContinuousClock.now + Self.largeChangeTime
         while true {
             do {
-                _ = try await sendWithRetries(.POST, path, body, key: key)
+                _ = try await perform(chunk, on: address, key: key)
                 return
             } catch {
                 if case .unreachable(_, .unreachable) = error { throw error }
                 guard error.isTransient, deadline > .now, !Task.isCancelled else { throw error }
             }
-        }
-    }
-
-    private static func json(_ document: some Encodable) throws(OperatorFailure) -> [UInt8] {
-        do { return Array(try JSONEncoder().encode(document)) } catch {
-            throw .refused(.badRequest("the request cannot be encoded as JSON"))
         }
     }
 }

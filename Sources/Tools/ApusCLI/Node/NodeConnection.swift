@@ -121,7 +121,7 @@ package struct NodeConnection: Sendable {
         return try await send(.POST, path, body)
     }
 
-    private static let responseTimeout = Duration.seconds(30)
+    static let responseTimeout = Duration.seconds(30)
 
     /// Retries a request after transient failures, unless the node has never been reached. `key` is the
     /// idempotency key, which an idempotent request does not need.
@@ -182,11 +182,37 @@ package struct NodeConnection: Sendable {
         } catch { throw .foreign(location, "cannot decode its JSON (\(error))") }
     }
 
+    /// Performs an operation through its HTTP route, and returns the response body.
+    /// - Parameters:
+    ///   - key: The idempotency key, with which a change takes effect once even if it is retried.
+    ///   - time: The timeout of a single attempt, or `nil` to retry after transient failures.
+    package func perform(
+        _ operation: ActorRequest.Operation, on address: ActorAddress, key: String? = nil,
+        onceWithin time: Duration? = nil
+    ) async throws(OperatorFailure) -> [UInt8] {
+        let (definition, input) = (operation.definition, operation.input)
+        let (target, body) =
+            definition.route?.request(with: input) ?? ("/actions/" + definition.action, input.bytes)
+        let (method, path) = (
+            HTTPMethod(rawValue: definition.route?.method ?? "POST"), address.requestPath + target
+        )
+        guard let time else { return try await sendWithRetries(method, path, body, key: key) }
+        return try await send(method, path, body, key: key, within: time)
+    }
+
+    /// Performs a read, and returns its output with the JSON that the node sent.
+    package func read<Read: ReadOperation>(
+        _ read: Read, of address: ActorAddress
+    ) async throws(OperatorFailure) -> (output: Read.Output, json: [UInt8]) {
+        let json = try await perform(.read(read), on: address)
+        return (try decode(from: json), json)
+    }
+
     package func actor(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
-        try await get(address.requestPath)
+        try await perform(.describe, on: address, onceWithin: Self.responseTimeout)
     }
 
     package func history(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
-        try await get("\(address.requestPath)/history")
+        try await perform(.history, on: address, onceWithin: Self.responseTimeout)
     }
 }

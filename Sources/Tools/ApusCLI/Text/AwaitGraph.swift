@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 
 /// The wait-for graph of runs, used to detect deadlocks.
 struct AwaitGraph {

@@ -1,3 +1,5 @@
+import ApusProtocol
+
 /// The operations of a run, nested by scope.
 struct HistoryTree {
     struct Branch {

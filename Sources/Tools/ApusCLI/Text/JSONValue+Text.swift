@@ -12,6 +12,7 @@ extension JSONValue: CustomStringConvertible {
 
     private func write(to json: inout JSONText) {
         switch self {
+        case .encoded(let bytes): ((try? JSONValue(bytes)) ?? .null).write(to: &json)
         case .null: json.raw("null")
         case .boolean(let value): json.raw(String(value))
         case .integer(let value): json.raw(String(value))

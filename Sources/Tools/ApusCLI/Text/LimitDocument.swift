@@ -1,3 +1,5 @@
+import ApusProtocol
+
 /// A limit as a node describes it, and its text for a terminal.
 package struct LimitDocument: Decodable, Sendable {
     package struct Page: Decodable, Sendable {

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 import Foundation
 
 /// Formats times, sizes and values for display.

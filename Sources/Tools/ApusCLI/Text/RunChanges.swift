@@ -1,3 +1,5 @@
+import ApusProtocol
+
 /// Formats the differences between successive snapshots of a run, one line per change.
 package struct RunChanges: Sendable {
     private var entries: [UInt64: EntryDocument] = [:]

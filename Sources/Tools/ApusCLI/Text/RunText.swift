@@ -1,3 +1,5 @@
+import ApusProtocol
+
 /// Formats a run and its history for the terminal.
 package struct RunText: Sendable {
     package var actor: ActorDocument

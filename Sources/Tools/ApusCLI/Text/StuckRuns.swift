@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 
 /// Finds the runs that need attention: those that are blocked or deadlocked, and those that have spent much
 /// longer at one operation than other runs of their kind.

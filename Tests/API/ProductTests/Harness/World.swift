@@ -72,7 +72,8 @@ final class World {
     /// Returns the history of an actor's current or previous execution as text.
     func history(of key: String, previous: Bool) async throws -> String {
         let route = previous ? "/history?run=previous" : "/history"
-        return try await inspect(key, previous ? .previousHistory : .history, route: route).description
+        return try await inspect(key, previous ? .read(ReadPreviousHistory()) : .history, route: route)
+            .description
     }
 
     /// Performs a read for a check. These reads are frequent, so on a single node they bypass HTTP.

@@ -38,9 +38,9 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     }
 
     /// Whether executing the operation twice has the same effect as executing it once.
-    var isIdempotent: Bool { request.operation.traits.repetition != .needsIdentity }
+    var isIdempotent: Bool { request.operation.isIdempotent }
 
-    var isReadOnly: Bool { request.operation.traits.repetition == .readOnly }
+    var isReadOnly: Bool { request.operation.definition.repetition == .readOnly }
 
     /// The error for a call that found no owner in time.
     func searchFailure(at now: Duration) -> ActorError {

@@ -1,21 +1,7 @@
 import ApusBase
 import ApusProtocol
 
-/// The response to `GET /actors/count`.
-package struct CountsDocument: Sendable, Decodable {
-    package struct Group: Sendable, Decodable {
-        package var values: [String: JSONValue]
-        package var count: Int
-        package var oldest: Instant?
-        package var example: String?
-        package var message: String?
-    }
-
-    package var count: Int
-    package var groups: [Group]
-    package var more: Bool
-    package var unindexed: Int?
-
+extension CountsDocument {
     /// Formats the total count, with a table of the groups if there are any.
     package func lines(_ groupings: [ActorGrouping], now: Instant, _ style: Style) -> [String] {
         guard !groups.isEmpty else { return ["\(count)"] }

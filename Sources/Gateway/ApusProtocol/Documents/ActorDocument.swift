@@ -1,0 +1,91 @@
+import ApusBase
+
+/// The description of an actor.
+package struct ActorDocument: WireDocument {
+    package var kind: String = ""
+    package var key: [String] = []
+    package var createdAt: Instant = .zero
+    package var awake: Bool = false
+    package var kept: Bool?
+    package var expiresAt: Instant?
+    package var state: JSONValue?
+    package var input: JSONValue?
+    package var attributes: JSONValue?
+    package var run: RunDocument?
+    package var parent: String?
+    package var callers: [String]?
+    package var queues: [String: Int] = [:]
+    package var undelivered: JSONValue?
+    package var schedules: [ScheduleDocument]?
+    /// The limits for which steps wait. The gateway expects this member last.
+    package var limits: [JSONValue]?
+    package init() {}
+}
+
+package struct RunDocument: WireDocument {
+    package var status: String = ""
+    package var since: Instant = .zero
+    package var startedAt: Instant = .zero
+    /// The reason why the run is blocked, if it is.
+    package var reason: String?
+    package var waitingFor: String?
+    /// A one-sentence explanation of the current status.
+    package var explanation: String?
+    /// The name of the current or failed operation.
+    package var step: String?
+    /// The error that keeps the run from progressing.
+    package var error: FailureDocument?
+    package var waits: [String]?
+    /// The addresses of the actors whose runs this run is waiting for.
+    package var awaits: [String]?
+    package var failedBranches: [FailureDocument]?
+    package var open: [JSONValue]?
+    package var output: JSONValue?
+    package var failure: FailureDocument?
+    package var previous: JSONValue?
+    /// The management commands that the run has received, oldest first.
+    package var steering: [CommandDocument]?
+    /// The recent faults of the actor's code, such as traps.
+    package var strikes: [StrikeDocument]?
+    package init() {}
+
+    package var hasEnded: Bool { ["completed", "failed", "cancelled"].contains(status) }
+    package var hasFailed: Bool { status == "failed" || status == "cancelled" }
+}
+
+package struct CommandDocument: WireDocument {
+    package var at: Instant = .zero
+    package var command: String = ""
+    package var by: String?
+    package var outcome: String = ""
+    package init() {}
+}
+
+package struct StrikeDocument: WireDocument {
+    package var at: Instant = .zero
+    package var reason: String = ""
+    package init() {}
+}
+
+/// An error. That of a branch has a path, and that of an attempt has times.
+package struct FailureDocument: WireDocument {
+    package var path: String?
+    package var type: String = ""
+    package var message: String = ""
+    package var startedAt: Instant?
+    package var endedAt: Instant?
+    package init() {}
+}
+
+package struct ScheduleDocument: WireDocument {
+    package var name: String = ""
+    package var action: String = ""
+    package var input: JSONValue?
+    /// The schedule expression.
+    package var comes: String = ""
+    package var timeZone: String?
+    package var next: Instant = .zero
+    package var missed: String?
+    package var overlap: String?
+    package init() {}
+}

@@ -1,0 +1,147 @@
+import ApusBase
+
+/// A JSON document of the protocol. The node that writes it and the clients that read it share the type.
+///
+/// A member that an earlier release does not send must be optional.
+package protocol WireDocument: Codable, Hashable, Sendable {
+    init()
+}
+
+extension WireDocument {
+    /// Creates a document, and passes it to `fill` to set its members.
+    package init(with fill: (inout Self) throws -> Void) rethrows {
+        self.init()
+        try fill(&self)
+    }
+}
+
+/// A JSON object that has no type of its own. Members keep their order, and `nil` members are omitted.
+package struct JSONMembers: Encodable, ExpressibleByDictionaryLiteral {
+    private var pairs: [(String, (any Encodable)?)]
+
+    package init(pairs: [(String, (any Encodable)?)]) { self.pairs = pairs }
+    package init(dictionaryLiteral pairs: (String, (any Encodable)?)...) { self.pairs = pairs }
+
+    package static func + (first: Self, second: Self) -> Self { Self(pairs: first.pairs + second.pairs) }
+
+    package func encode(to encoder: any Encoder) {
+        guard let encoder = encoder as? DocumentEncoder else { return }
+        encoder.open("{", "}")
+        for case (let name, let value?) in pairs { encoder.next(name).write(value) }
+    }
+}
+
+extension Payload {
+    /// Valid JSON that `init(encoding:depth:)` copies unchanged.
+    package struct Verbatim: Encodable {
+        fileprivate let bytes: [UInt8]
+        package func encode(to encoder: any Encoder) { (encoder as? DocumentEncoder)?.bytes += bytes }
+    }
+
+    package var verbatim: Verbatim { Verbatim(bytes: bytes) }
+
+    /// Encodes a document, with its members in the order of their declaration.
+    /// - Parameter depth: The number of containers that will enclose the value in a larger document.
+    package init(encoding value: some Encodable, depth: Int = 0) {
+        let encoder = DocumentEncoder(depth: depth)
+        encoder.write(value)
+        self.init(encoder.bytes)
+    }
+
+    package static func object(_ members: JSONMembers) -> Payload { Payload(encoding: members) }
+}
+
+extension JSONValue {
+    /// An object whose members keep their order, as the value of a document's member.
+    package static func ordered(_ members: JSONMembers) -> Self {
+        .encoded(Payload(encoding: members, depth: 1).bytes)
+    }
+}
+
+/// Writes documents in one pass. Unlike `JSONEncoder`, it embeds an actor's values without parsing them. It
+/// supports synthesized conformances of structures, which neither throw nor request nested containers.
+private final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
+    var bytes: [UInt8] = []
+    private var closingBrackets: [UInt8] = []
+    private let outerDepth: Int
+    let codingPath: [any CodingKey] = []
+    let userInfo: [CodingUserInfoKey: Any] = [:]
+
+    /// A frame or a list adds two levels around a document.
+    init(depth: Int) { outerDepth = depth + 2 }
+
+    func write<Value: Encodable>(_ value: Value) {
+        let depth = closingBrackets.count
+        if Value.self == JSONValue.self, case .encoded(let json)? = value as? JSONValue {
+            // An invalid or too deeply nested value becomes a string, so that the document stays decodable.
+            let isReadable = Payload(json).fault(inside: outerDepth + depth) == nil
+            bytes += isReadable ? json : Payload(textOf: Payload(json)).bytes
+        } else if Value.self == [String: Int].self, let counts = value as? [String: Int] {
+            write(JSONMembers(pairs: counts.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }))
+        } else {
+            try? value.encode(to: self)
+        }
+        while closingBrackets.count > depth { bytes.append(closingBrackets.removeLast()) }
+    }
+
+    func open(_ opening: Unicode.Scalar, _ closing: Unicode.Scalar) {
+        bytes.append(UInt8(ascii: opening))
+        closingBrackets.append(UInt8(ascii: closing))
+    }
+
+    /// Starts the next member or element.
+    func next(_ name: String? = nil) -> DocumentEncoder {
+        if bytes.last != UInt8(ascii: "{"), bytes.last != UInt8(ascii: "[") {
+            bytes.append(UInt8(ascii: ","))
+        }
+        guard let name else { return self }
+        encode(name)
+        bytes.append(UInt8(ascii: ":"))
+        return self
+    }
+
+    func encodeNil() { bytes += Payload.null.bytes }
+    func encode(_ value: String) { JSONWriter.append(string: value, to: &bytes) }
+    func encode(_ value: Bool) { bytes += value.description.utf8 }
+    func encode(_ value: Float) { encode(Double(value)) }
+    func encode(_ value: Double) { bytes += (Int(exactly: value)?.description ?? value.description).utf8 }
+    func encode<Value: Encodable & BinaryInteger>(_ value: Value) { bytes += value.description.utf8 }
+    func encode<Value: Encodable>(_ value: Value) { write(value) }
+    func singleValueContainer() -> any SingleValueEncodingContainer { self }
+
+    func container<Key>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
+        open("{", "}")
+        return KeyedEncodingContainer(Container<Key>(encoder: self))
+    }
+
+    func unkeyedContainer() -> any UnkeyedEncodingContainer {
+        open("[", "]")
+        return Container<NoKey>(encoder: self)
+    }
+
+    private enum NoKey: CodingKey {}
+
+    private struct Container<Key: CodingKey>: KeyedEncodingContainerProtocol, UnkeyedEncodingContainer {
+        typealias Keyed = KeyedEncodingContainer
+
+        let encoder: DocumentEncoder
+        let codingPath: [any CodingKey] = []
+        let count: Int = 0
+
+        func encode<Value: Encodable>(_ value: Value) { encoder.next().write(value) }
+        func encode<Value: Encodable>(_ value: Value, forKey key: Key) { at(key).write(value) }
+        func encodeNil() { encoder.next().encodeNil() }
+        func encodeNil(forKey key: Key) { at(key).encodeNil() }
+        func superEncoder() -> any Encoder { encoder.next() }
+        func superEncoder(forKey key: Key) -> any Encoder { at(key) }
+        func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { encoder.next().unkeyedContainer() }
+        func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
+            at(key).unkeyedContainer()
+        }
+        func nestedContainer<K>(keyedBy type: K.Type) -> Keyed<K> { encoder.next().container(keyedBy: type) }
+        func nestedContainer<K>(keyedBy type: K.Type, forKey key: Key) -> Keyed<K> {
+            at(key).container(keyedBy: type)
+        }
+        private func at(_ key: Key) -> DocumentEncoder { encoder.next(key.stringValue) }
+    }
+}

@@ -1,0 +1,54 @@
+import ApusBase
+
+/// The history of a run.
+package struct HistoryDocument: WireDocument {
+    package var kind: String?
+    package var key: [String]?
+    package var entries: [EntryDocument] = []
+    package var steering: [CommandDocument]?
+    package init() {}
+}
+
+package struct EntryDocument: WireDocument {
+    package var sequence: UInt64 = 0
+    package var path: String = ""
+    /// The components of `path`, if one of them contains a slash.
+    package var segments: [String]?
+    package var kind: String = ""
+    package var at: Instant = .zero
+    package var idempotencyKey: String?
+    /// `unknown` if the step's last attempt may have taken effect but has no stored result.
+    package var outcome: String?
+    package var startedAt: Instant?
+    package var attempts: Int?
+    /// The target actor of a send or call.
+    package var to: String?
+    package var status: String = ""
+    package var iteration: UInt64?
+    package var value: JSONValue?
+    package var retryAt: Instant?
+    package var failure: FailureDocument?
+    package var failures: [FailureDocument]?
+    package var until: Instant?
+    package var deadline: Instant?
+    package var messages: [Taken]?
+    package var message: UInt64?
+    package var branches: [Branch]?
+    package init() {}
+
+    package struct Taken: WireDocument {
+        package var id: UInt64 = 0
+        package var queue: String = ""
+        package var body: JSONValue?
+        package init() {}
+    }
+
+    /// A branch of a join or a race that has ended.
+    package struct Branch: WireDocument {
+        package var name: String = ""
+        package var status: String = ""
+        package var value: JSONValue?
+        package var failure: FailureDocument?
+        package init() {}
+    }
+}

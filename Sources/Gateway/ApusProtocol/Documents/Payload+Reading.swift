@@ -1,0 +1,54 @@
+/// Reads parts of JSON without decoding the rest. Each accessor returns `nil` for a value of another type.
+///
+/// The accessors of objects validate the JSON. Use the others only on the members that those return.
+extension Payload {
+    private var whole: JSONSlice { JSONSlice(place: bytes.indices) }
+
+    package var string: String? { whole.string(in: bytes.span) }
+    /// A string or an array of strings.
+    package var strings: [String]? { whole.strings(in: bytes.span) }
+    package var integer: UInt64? { whole.integer(in: bytes.span) }
+    package var boolean: Bool? { whole.boolean(in: bytes.span) }
+
+    package var elements: [Payload]? {
+        (try? JSONScanner.elements(bytes.span, in: bytes.indices))?.map { Payload(Array(bytes[$0])) }
+    }
+
+    package func allMembers() throws(JSONError) -> [String: Payload] {
+        try JSONSlice.members(of: bytes.span).mapValues { Payload(Array(bytes[$0.place])) }
+    }
+
+    /// The members of an object that are not null.
+    package var members: [String: Payload]? { try? allMembers().filter { $0.value != .null } }
+
+    package subscript(name: String) -> Payload? { try? allMembers()[name] }
+
+    /// Selects members of an object, in the given order.
+    package func members(_ names: [String]) -> JSONMembers {
+        let all = try? allMembers()
+        return JSONMembers(pairs: names.map { ($0, all?[$0]?.verbatim) })
+    }
+}
+
+extension Collection {
+    /// The collection, or `nil` if it is empty, which omits it from a document.
+    package var nonEmpty: Self? { isEmpty ? nil : self }
+}
+
+extension Bool {
+    /// `true`, or else `nil`, which omits the flag from a document.
+    package var ifTrue: Bool? { self ? true : nil }
+}
+
+extension Sequence where Element: Encodable {
+    /// Returns the first elements whose JSON fits into `bytesMax`, and always the first element.
+    package func prefix(encodedWithin bytesMax: Int) -> [Element] {
+        var (page, bytes): ([Element], Int) = ([], 0)
+        for element in self {
+            bytes += Payload(encoding: element).bytes.count + 1
+            guard bytes <= bytesMax || page.isEmpty else { break }
+            page.append(element)
+        }
+        return page
+    }
+}

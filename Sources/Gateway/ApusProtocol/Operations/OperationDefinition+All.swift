@@ -1,0 +1,122 @@
+extension OperationDefinition {
+    package static let all: [OperationDefinition] =
+        [getOrCreate, describe, history, destroy, action, send, request] + reserved
+
+    /// The operations that travel as reserved actions. The others have their own frames.
+    package static let reserved: [OperationDefinition] =
+        [
+            awaitRun, readStream, ReadPreviousHistory.definition, ReadSavedRun.definition,
+            ListFirings.definition, ListQueues.definition, ListMessages.definition, ListStreams.definition,
+        ] + Steering.definitions + DatabaseRequest.definitions + ConnectionRequest.definitions
+
+    package static let getOrCreate: OperationDefinition = .init(
+        "start", "PUT", "Create the actor unless it exists", example: "null", scope: .call,
+        activation: .creates, repetition: .needsIdentity, label: "create"
+    ) { .getOrCreate(input: $0.document == .null ? nil : $0.document) }
+
+    package static let describe: OperationDefinition = .init(
+        "get", "GET", "Describe the actor and its run", scope: .follow
+    ) { _ in .describe }
+
+    package static let history: OperationDefinition = .init(
+        "history", "GET /history", "Read the history of the run"
+    ) { _ in .history }
+
+    package static let destroy: OperationDefinition = .init(
+        "destroy", "DELETE", "Delete the actor, even if it is kept", scope: .operate, activation: .wakes,
+        repetition: .needsIdentity, label: "destroy"
+    ) { _ in .destroy }
+
+    package static let action: OperationDefinition = .init(
+        "call", "POST /actions/{name}", "Call an action or a query", example: "1", scope: .call,
+        activation: .creates, repetition: .needsIdentity, reply: .singleOrStreamed, needsCode: true,
+        label: "action"
+    ) { try .init(calling: $0.texts["name"] ?? "", input: $0.document) }
+
+    package static let send: OperationDefinition = .init(
+        "send", "POST /queues/{name}", "Send a message", example: #"{"body":1}"#, scope: .call,
+        activation: .creates, repetition: .needsIdentity, needsCode: true, label: "send"
+    ) { try MessageMembers.operation($0) }
+
+    /// The gateway adds the headers, and the body, which need not be JSON.
+    package static let request: OperationDefinition = .init(
+        "http", "ANY /request", "Pass an HTTP request to `onRequest`", scope: .call, activation: .creates,
+        repetition: .needsIdentity, reply: .streamed, needsCode: true, label: "request"
+    ) { .http(RawRequest(method: $0.texts["method"] ?? "GET", target: $0.texts["target"] ?? "/")) }
+
+    package static let awaitRun: OperationDefinition = .init(
+        "await-run", "POST /await", "Wait for the output of the run", scope: .call, activation: .watches,
+        label: "await"
+    ) { _ in .awaitRun }
+
+    package static let readStream: OperationDefinition = .init(
+        "stream", "GET /streams/{name}", "Read a durable stream",
+        example: #"{"name":"log","from":"oldest","wait":false}"#, scope: .call, reply: .streamed,
+        label: "read stream"
+    ) {
+        .readStream(
+            try .object(["name": $0.string("name"), "from": $0.string("from"), "wait": $0.flag("wait")]))
+    }
+}
+
+extension ActorRequest.Operation {
+    /// Maps a reserved action to its operation, and any other name to `action`.
+    /// - Throws: A validation error if the input of a reserved action is invalid.
+    package init(calling action: String, input: Payload) throws(ActorError) {
+        let reserved = try OperationDefinition.named(action: action)?.parse(OperationArguments(input))
+        self = reserved ?? .action(action, input: input)
+    }
+
+    /// Reads a call from another node or actor. An invalid call stays an action, which its shard rejects.
+    package init(forwarded action: String, input: Payload) {
+        self = (try? Self(calling: action, input: input)) ?? .action(action, input: input)
+    }
+
+    package var definition: OperationDefinition {
+        switch self {
+        case .getOrCreate, .create: .getOrCreate
+        case .describe: .describe
+        case .history: .history
+        case .destroy: .destroy
+        case .action: .action
+        case .send, .request: .send
+        case .http: .request
+        case .awaitRun: .awaitRun
+        case .readStream: .readStream
+        case .read(let read): type(of: read).definition
+        case .steer(let command): command.definition
+        case .database(let request): request.definition
+        case .connection(let request): request.command.definition
+        }
+    }
+
+    /// The JSON input, or the body of a message.
+    package var input: Payload {
+        switch self {
+        case .describe, .history, .destroy, .http, .awaitRun: .null
+        case .getOrCreate(let input), .create(let input): input ?? .null
+        case .action(_, let input), .send(_, let input, _), .request(_, let input, _, _),
+            .readStream(let input):
+            input
+        case .read(let read): Payload(encoding: read)
+        case .steer(let command): command.document
+        case .database(let request): request.document
+        case .connection(let request): request.document
+        }
+    }
+
+    /// Whether the operation can be repeated without a request identity.
+    package var isIdempotent: Bool {
+        if case .steer(let command) = self {
+            command.isIdempotent
+        } else {
+            definition.repetition != .needsIdentity
+        }
+    }
+
+    /// Whether runs may call this reserved action on actors of any kind.
+    package static func isForRuns(_ action: String) -> Bool {
+        OperationDefinition.named(action: action).map([.awaitRun, .getOrCreate, Steering.cancel].contains)
+            ?? false
+    }
+}

@@ -1,0 +1,134 @@
+import ApusBase
+
+/// An operation that reads an actor without waking it. Its stored properties are its input.
+///
+/// The runtime implements it in a conformance to `ActorReader`.
+package protocol ReadOperation: Encodable, Sendable {
+    associatedtype Output: Codable & Sendable
+    static var definition: OperationDefinition { get }
+}
+
+package struct ReadPreviousHistory: ReadOperation {
+    package static let definition: OperationDefinition = .init(
+        "previous-history", "GET /history?run=previous", "Read the history before the last restart"
+    ) { _ in .read(Self()) }
+
+    package typealias Output = HistoryDocument
+    package init() {}
+}
+
+package struct ReadSavedRun: ReadOperation {
+    package static let definition: OperationDefinition = .init(
+        "saved-run", "GET /history?form=stored", "Export the run for a replay check", reply: .verbatim
+    ) { _ in .read(Self()) }
+
+    package typealias Output = JSONValue
+    package init() {}
+}
+
+package struct ListFirings: ReadOperation {
+    package static let definition: OperationDefinition = .init(
+        "firings", "GET /history?of=schedules", "List the last 100 schedule firings"
+    ) { _ in .read(Self()) }
+
+    package struct Output: WireDocument {
+        package var kind: String = ""
+        package var key: [String] = []
+        package var firings: [Firing] = []
+        package init() {}
+    }
+
+    package struct Firing: WireDocument {
+        package var number: UInt64 = 0
+        package var schedule: String = ""
+        package var action: String = ""
+        package var due: Instant = .zero
+        package var startedAt: Instant = .zero
+        package var endedAt: Instant?
+        package var status: String = ""
+        package var value: JSONValue?
+        package var reason: String?
+        package init() {}
+    }
+
+    package init() {}
+}
+
+package struct ListQueues: ReadOperation {
+    package static let definition: OperationDefinition = .init(
+        "queues", "GET /queues", "List the queues"
+    ) { _ in .read(Self()) }
+
+    package struct Output: WireDocument {
+        package var queues: [Queue] = []
+        package init() {}
+    }
+
+    package struct Queue: WireDocument {
+        package var name: String = ""
+        package var count: Int = 0
+        package var capacity: Int?
+        package var deadLetter: String?
+        package init() {}
+    }
+
+    package init() {}
+}
+
+package struct ListStreams: ReadOperation {
+    package static let definition: OperationDefinition = .init(
+        "streams", "GET /streams", "List the durable streams"
+    ) { _ in .read(Self()) }
+
+    package struct Output: WireDocument {
+        package var streams: [Stream] = []
+        package init() {}
+    }
+
+    package struct Stream: WireDocument {
+        package var name: String = ""
+        package var status: String = ""
+        package var events: UInt64 = 0
+        package var endedAt: Instant?
+        package var expiresAt: Instant?
+        package init() {}
+    }
+
+    package init() {}
+}
+
+package struct ListMessages: ReadOperation {
+    package static let definition: OperationDefinition = .init(
+        "messages", "GET /queues/{queue}", "List the messages in a queue",
+        example: #"{"queue":"orders","after":0,"limit":100}"#
+    ) {
+        let queue = try $0.name("queue", of: "one of the actor's queues")
+        let (after, limit) = try ($0.integer("after") ?? 0, $0.integer("limit", in: 1...1_000) ?? 100)
+        return .read(Self(queue: queue, after: after, limit: Int(limit)))
+    }
+
+    package struct Output: WireDocument {
+        package var messages: [Message] = []
+        package var more: Bool = false
+        package init() {}
+    }
+
+    package struct Message: WireDocument {
+        package var id: UInt64 = 0
+        package var body: JSONValue?
+        package var enqueuedAt: Instant = .zero
+        package var availableAt: Instant?
+        package var priority: UInt8 = 0
+        package var delivery: UInt64 = 0
+        package var sender: String?
+        package init() {}
+    }
+
+    package let queue: String
+    package let after: UInt64
+    package let limit: Int
+
+    package init(queue: String, after: UInt64 = 0, limit: Int = 100) {
+        (self.queue, self.after, self.limit) = (queue, after, limit)
+    }
+}
