@@ -9,8 +9,10 @@ import Synchronization
 package protocol ActorInstance: AnyObject, Sendable {
     /// Runs `onCreate` and rethrows its error.
     func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects
-    /// Decodes the stored state.
+    /// Decodes the stored state. If it migrates the state or erases a property, `encodedState` differs.
     func restore(state: [UInt8]?) throws
+    /// The stored properties that the state type does not read.
+    var unreadPaths: [String] { get }
     func wake(now: Timestamp) throws -> TurnEffects
     func sleep(now: Timestamp) throws -> TurnEffects
     /// Runs the turn for an external request to destroy the actor.
@@ -38,7 +40,14 @@ package protocol ActorInstance: AnyObject, Sendable {
 
 /// The type-erased definition of an actor kind: its declarations and a factory for its instances.
 package protocol ActorKindDefinition: Sendable {
+    /// The name under which the kind's actors are stored.
     var name: String { get }
+    var names: StoredNames { get }
+    var stateCoding: StateCoding { get }
+    /// The stored types that `declaration` omits, by their purpose.
+    var otherStoredTypes: [String: any (Codable & Sendable).Type] { get }
+    /// Throws if the kind's renames or state migrations are inconsistent.
+    func checkEvolution() throws
     var options: ActorOptions { get }
     var retention: RetentionPolicy { get }
     /// The shortest period of `retention`; nil if the kind keeps its actors.
@@ -83,7 +92,7 @@ package protocol ActorKindDefinition: Sendable {
 }
 
 package protocol QueueDeclaration: Sendable {
-    var rules: QueueRules { get }
+    var rules: QueueRules { get set }
     var isCompletable: Bool { get }
     var bodyType: Any.Type { get }
     /// Fails with `actor.validation_error` if the body does not decode.
@@ -107,6 +116,8 @@ package enum RegistryReader {
             _ = try ActorKind(label)
             let kind = kind(definition, named: label)
             guard returnsNothingOrCodable(definition) else { throw InvalidRunOutput(kind: label) }
+            _ = try ActorKind(kind.name)
+            try kind.checkEvolution()
             try checkDeadLetters(of: kind)
             try InvalidSearchAttributes.check(kind)
             try kind.retention.validate(kind: label)
@@ -116,6 +127,9 @@ package enum RegistryReader {
             }
             kinds.append(kind)
         }
+        let renamed = kinds.filter { $0.name != $0.names.label }.map { ($0.names.label, $0.name) }
+        try StoredNames.check(
+            Dictionary(uniqueKeysWithValues: renamed), among: kinds.map(\.name), in: "\(type(of: registry))")
         return kinds
     }
 
@@ -179,6 +193,8 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     typealias Validator = @Sendable ([UInt8]) throws(ActorError) -> Void
 
     let name: String
+    let names: StoredNames
+    let stateCoding: StateCoding = StateCoding(Definition.State.self)
     let definition: Definition
     let options: ActorOptions
     let retention: RetentionPolicy
@@ -199,7 +215,9 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let connections: ConnectionRules?
 
     init(name: String, definition: Definition) {
-        self.name = name
+        self.name = definition.storedKindName(for: name)
+        let names = StoredNames(definition, label: name)
+        self.names = names
         self.definition = definition
         retention = definition.retention
         shortestRetention = retention.shortestPeriod
@@ -233,7 +251,9 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         self.queries = queries
         var queues: [String: any QueueDeclaration] = [:]
         for member in DeclarationTable<Definition.Queues>.shared.members {
-            if let queue = member.declared as? any QueueDeclaration { queues[member.name] = queue }
+            guard var queue = member.declared as? any QueueDeclaration else { continue }
+            queue.rules.deadLetter = queue.rules.deadLetter.map(names.queue)
+            queues[member.name] = queue
         }
         self.queues = queues
         let events = DeclarationTable<Definition.Events>.shared.members
@@ -313,11 +333,12 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         var encoded: [UInt8]
         /// The encoding cache. It is nil if `encoded` was loaded from storage and may lack newer fields.
         var collections: EncodedCollections?
+        var unread: UnreadValues?
         /// See `Turn.scheduleNumber`.
         var scheduleNumber: UInt64 = 0
     }
 
-    private let kind: KindDefinition<Definition>
+    let kind: KindDefinition<Definition>
     let key: ActorKey
     let database: any DatabaseSource
     let streams: any StreamSource
@@ -355,10 +376,25 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
 
     package func restore(state: [UInt8]?) throws {
         guard let state else { return }
-        let value =
-            Self.isNoState(state)
-            ? Definition.State() : try PayloadCoding.decode(Definition.State.self, from: state)
-        live.withLock { ($0.state, $0.encoded, $0.collections) = (value, state, nil) }
+        guard !Self.isNoState(state) else { return live.withLock { $0.encoded = state } }
+        let coding = kind.stateCoding
+        let loaded = try coding.load(Definition.State.self, from: state)
+        var encoded = state
+        if coding.isOutdated(state), !loaded.plain.isEmpty {
+            encoded = try coding.stored(loaded.unread?.merged ?? loaded.plain)
+            try Self.checkSize(of: encoded)
+        }
+        live.withLock {
+            ($0.state, $0.encoded, $0.unread) = (loaded.state, encoded, loaded.unread)
+            $0.collections = loaded.plain == encoded ? loaded.collections : nil
+        }
+    }
+
+    package var unreadPaths: [String] { live.withLock { $0.unread }.map { Set($0.paths).sorted() } ?? [] }
+
+    private static func checkSize(of encoded: [UInt8]) throws(ActorError) {
+        guard WrittenDate.plainCount(of: encoded, ifOver: stateBytesMax) > stateBytesMax else { return }
+        throw .stateTooLarge(limit: stateBytesMax)
     }
 
     /// Whether both the declared and the stored state are empty. An actor that uses only its database can
@@ -446,13 +482,18 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         if Self.isNoState(before.encoded) { return nil }
         if before.collections != nil, kind.stateLayout?.isSame(state, before.state) == true { return nil }
         var collections: EncodedCollections? = before.collections ?? EncodedCollections()
-        let encoded = try PayloadCoding.encode(state, unless: before.encoded, &collections)
-        if let encoded, WrittenDate.plainCount(of: encoded, ifOver: Self.stateBytesMax) > Self.stateBytesMax {
-            throw ActorError.stateTooLarge(limit: Self.stateBytesMax)
+        var (encoded, unread): ([UInt8]?, UnreadValues?) = (nil, nil)
+        if before.unread == nil, kind.stateCoding.isPlain {
+            encoded = try PayloadCoding.encode(state, unless: before.encoded, &collections)
+        } else if let plain = try PayloadCoding.encode(state, unless: [], &collections) {
+            unread = before.unread?.following(plain)
+            let stored = try kind.stateCoding.stored(unread?.merged ?? plain)
+            if stored != before.encoded { encoded = stored }
         }
+        if let encoded { try Self.checkSize(of: encoded) }
         live.withLock { live in
             live.collections = collections
-            if let encoded { (live.state, live.encoded) = (state, encoded) }
+            if let encoded { (live.state, live.encoded, live.unread) = (state, encoded, unread) }
         }
         return encoded
     }

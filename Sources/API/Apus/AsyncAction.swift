@@ -16,16 +16,17 @@ public struct ActorAsyncAction<
 >: Sendable, Declared {
     package let identity = Identity()
     package let explicitName: String?
+    package let formerName: String?
     package let body: @Sendable (ActionContext<Definition>, Input) async throws -> Output
 
     /// Declares an action with an input and an output. `name` defaults to the property's name.
     // Disfavored so that the overload without a result wins when both apply.
     @_disfavoredOverload
     public init(
-        name: String? = nil,
+        name: String? = nil, formerly: String? = nil,
         _ body: @escaping @Sendable (ActionContext<Definition>, Input) async throws -> Output
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = body
     }
 }
@@ -35,9 +36,10 @@ extension ActorAsyncAction where Input == NoInput {
     // Disfavored so that a body without a result uses the next initializer when the types are explicit.
     @_disfavoredOverload
     public init(
-        name: String? = nil, _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Output
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Output
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = { context, _ in try await body(context) }
     }
 }
@@ -45,9 +47,10 @@ extension ActorAsyncAction where Input == NoInput {
 extension ActorAsyncAction where Input == NoInput, Output: EmptyOutput {
     /// Declares an action without an input or an output.
     public init(
-        name: String? = nil, _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Void
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Void
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = { context, _ in
             try await body(context)
             return Output()
@@ -60,9 +63,10 @@ extension ActorAsyncAction where Input == NoInput, Output == NoOutput {
     // Disfavored so that a body's result is not discarded.
     @_disfavoredOverload
     public init(
-        name: String? = nil, _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Void
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Void
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = { context, _ in
             try await body(context)
             return NoOutput()
@@ -73,10 +77,10 @@ extension ActorAsyncAction where Input == NoInput, Output == NoOutput {
 extension ActorAsyncAction where Output == NoOutput {
     /// Declares an action without an output.
     public init(
-        name: String? = nil,
+        name: String? = nil, formerly: String? = nil,
         _ body: @escaping @Sendable (ActionContext<Definition>, Input) async throws -> Void
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = { context, input in
             try await body(context, input)
             return NoOutput()

@@ -10,17 +10,25 @@ package final class Identity: Sendable {
 package protocol Declared: Sendable {
     var identity: Identity { get }
     var explicitName: String? { get }
+    /// The name before a rename, which remains the stored name.
+    var formerName: String? { get }
+}
+
+extension Declared {
+    package var formerName: String? { nil }
 }
 
 /// A durable queue that the actor's run consumes. Declare it as ``Queue`` or ``CompletableQueue``.
 public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Sendable, Declared {
     package let identity = Identity()
     package let explicitName: String?
-    package let rules: QueueRules
+    package let formerName: String?
+    package var rules: QueueRules
 
     /// Declares a queue.
     /// - Parameters:
     ///   - name: The queue's name. The default is the name of the property.
+    ///   - formerly: The queue's name before a rename. Messages stay stored under it, and both names work.
     ///   - capacity: The maximum number of waiting messages. Further messages are rejected with `queue.full`.
     ///   - messageBytesMax: The maximum size of a message as JSON.
     ///   - attempts: The maximum number of deliveries. A message is redelivered if the loop iteration that
@@ -31,11 +39,11 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     ///   - retention: The maximum time that a message waits. An older message is dropped when the queue is
     ///     next used, and a waiting sender receives `queue.message_expired`. The default is no limit.
     public init(
-        name: String? = nil, capacity: Int = 1_000, messageBytesMax: Int = 64 << 10,
+        name: String? = nil, formerly: String? = nil, capacity: Int = 1_000, messageBytesMax: Int = 64 << 10,
         attempts: Int = 1, visibility: Duration = .zero, deadLetter: String? = nil,
         retention: Duration? = nil
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         rules = QueueRules(
             capacity: max(1, capacity), messageBytesMax: max(2, messageBytesMax), attempts: max(1, attempts),
             visibility: visibility, deadLetter: deadLetter, retention: retention)
@@ -115,15 +123,19 @@ public struct ActorAction<Definition: DurableActor, Input: Codable & Sendable, O
 {
     package let identity = Identity()
     package let explicitName: String?
+    package let formerName: String?
     package let body: @Sendable (inout Turn<Definition>, Input) throws -> Output
 
     /// Declares an action with an input and an output. `name` defaults to the property's name.
+    ///
+    /// After a rename, pass the old name as `formerly`. Schedules stay stored under it, and both names work.
     // Disfavored so that the overload without a result wins when both apply.
     @_disfavoredOverload
     public init(
-        name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Output
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Output
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = body
     }
 }
@@ -132,16 +144,22 @@ extension ActorAction where Input == NoInput {
     /// Declares an action without an input.
     // Disfavored so that a body without a result uses the next initializer when the types are explicit.
     @_disfavoredOverload
-    public init(name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Output) {
-        explicitName = name
+    public init(
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Output
+    ) {
+        (explicitName, formerName) = (name, formerly)
         self.body = { turn, _ in try body(&turn) }
     }
 }
 
 extension ActorAction where Input == NoInput, Output: EmptyOutput {
     /// Declares an action without an input or an output.
-    public init(name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void) {
-        explicitName = name
+    public init(
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+    ) {
+        (explicitName, formerName) = (name, formerly)
         self.body = { turn, _ in
             try body(&turn)
             return Output()
@@ -153,8 +171,11 @@ extension ActorAction where Input == NoInput, Output == NoOutput {
     /// Declares an action without an input or an output.
     // Disfavored so that a body's result is not discarded.
     @_disfavoredOverload
-    public init(name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void) {
-        explicitName = name
+    public init(
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
+    ) {
+        (explicitName, formerName) = (name, formerly)
         self.body = { turn, _ in
             try body(&turn)
             return NoOutput()
@@ -165,9 +186,10 @@ extension ActorAction where Input == NoInput, Output == NoOutput {
 extension ActorAction where Output == NoOutput {
     /// Declares an action without an output.
     public init(
-        name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Void
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Void
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = { turn, input in
             try body(&turn, input)
             return NoOutput()
@@ -199,11 +221,15 @@ public struct NoOutput: EmptyOutput {
 public struct ActorQuery<Definition: DurableActor, Output: Codable & Sendable>: Sendable, Declared {
     package let identity = Identity()
     package let explicitName: String?
+    package let formerName: String?
     package let body: @Sendable (ActorView<Definition>) throws -> Output
 
     /// Declares a query. `name` defaults to the property's name.
-    public init(name: String? = nil, _ body: @escaping @Sendable (ActorView<Definition>) throws -> Output) {
-        explicitName = name
+    public init(
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (ActorView<Definition>) throws -> Output
+    ) {
+        (explicitName, formerName) = (name, formerly)
         self.body = body
     }
 }
@@ -212,12 +238,18 @@ public struct ActorQuery<Definition: DurableActor, Output: Codable & Sendable>: 
 package struct DeclarationTable<Group: Declarations>: Sendable {
     package let group: Group
     private let names: [ObjectIdentifier: String]
-    /// The members in the order of their declaration.
+    /// The members in the order of their declaration, with their stored names.
     package let members: [(name: String, declared: any Declared)]
+    /// The stored name of each renamed member, by its current name.
+    let formerNames: [String: String]
 
     init() {
         let group = Group()
-        members = Self.members(of: group)
+        let current = Self.members(of: group)
+        members = current.map { ($0.declared.formerName ?? $0.name, $0.declared) }
+        formerNames = Dictionary(
+            current.compactMap { member in member.declared.formerName.map { (member.name, $0) } },
+            uniquingKeysWith: { first, _ in first })
         names = Dictionary(
             members.map { (ObjectIdentifier($0.declared.identity), $0.name) },
             uniquingKeysWith: { first, _ in first })

@@ -22,6 +22,15 @@ extension Signal: TypedDeclaration { fileprivate typealias Output = Payload }
 package protocol InternalMessage {}
 
 extension KindDefinition {
+    var otherStoredTypes: [String: any (Codable & Sendable).Type] {
+        var types: [String: any (Codable & Sendable).Type] = [:]
+        if Definition.RunOutput.self != NoOutput.self, Definition.RunOutput.self != Never.self {
+            types["run output"] = Definition.RunOutput.self as? any (Codable & Sendable).Type
+        }
+        if connections != nil { types["connection state"] = Definition.PerConnectionState.self }
+        return types
+    }
+
     func declaration(_ inferShape: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind {
         func shape(_ type: any (Codable & Sendable).Type) -> TypeShape? {
             let none: [any Any.Type] = [NoInput.self, NoOutput.self, Never.self]
@@ -36,15 +45,19 @@ extension KindDefinition {
                 isStream: (declared as? any ErasedAsyncAction)?.isStream ?? false)
         }
         func members<Group: Declarations>(_ group: Group.Type) -> [DeclaredKind.Member] {
-            DeclarationTable<Group>.shared.members.compactMap { name, declared in
-                (declared as? any TypedDeclaration).flatMap { member(name, $0) }
+            let table = DeclarationTable<Group>.shared
+            return table.members.compactMap { name, declared in
+                (declared as? any TypedDeclaration).flatMap {
+                    member(table.formerNames.currentName(of: name), $0)
+                }
             }
         }
         let notifications = members(Definition.Events.self).map {
             DeclaredKind.Event(name: $0.name, payload: $0.output ?? .unknown)
         }
         var kind = DeclaredKind(
-            name: name, state: inferShape(Definition.State.self), input: shape(Definition.Input.self),
+            name: name, state: stateCoding.storedShape(inferShape(Definition.State.self)),
+            input: shape(Definition.Input.self),
             actions: members(Definition.Actions.self), queues: members(Definition.Queues.self),
             events: notifications.filter { events.contains($0.name) })
         if connections != nil {
@@ -54,5 +67,25 @@ extension KindDefinition {
                 signals: notifications.filter { !events.contains($0.name) })
         }
         return kind
+    }
+}
+
+extension StateCoding {
+    /// Returns the shape with the property names that clients see in the stored state.
+    fileprivate func storedShape(_ shape: TypeShape, at path: [String] = []) -> TypeShape {
+        switch shape {
+        case .optional(let wrapped): .optional(storedShape(wrapped, at: path))
+        case .array(let element): .array(storedShape(element, at: path + ["*"]))
+        case .map(let element): .map(storedShape(element, at: path + ["*"]))
+        case .object(let fields, let isWhole):
+            .object(
+                fields.map { field in
+                    let inner = path + [field.name]
+                    return TypeShape.Field(
+                        name: renames.first { $0.matches(inner) }?.formerName ?? field.name,
+                        shape: storedShape(field.shape, at: inner), isOptional: field.isOptional)
+                }, isWhole: isWhole && (migrations.isEmpty || !path.isEmpty))
+        default: shape
+        }
     }
 }

@@ -16,18 +16,34 @@ struct DefaultsOverlay<Value: Decodable>: Decodable {
     let value: Value
 
     init(from decoder: any Decoder) throws {
-        value = try Overlay.decode(Value.self, from: decoder, inherited: [])
+        value = try Overlay.decode(Value.self, from: decoder, inherited: [], trace: nil)
+    }
+}
+
+/// Decodes a value only to record the members that it reads.
+struct TracedDecoding<Value: Decodable>: Decodable {
+    let trace: DecodingTrace = DecodingTrace()
+
+    init(from decoder: any Decoder) {
+        // After a failure, more members count as unread, which errs on the side of keeping them.
+        _ = try? Overlay.decode(Value.self, from: decoder, inherited: [], trace: trace)
     }
 }
 
 private enum Overlay {
     static func decode<Value: Decodable>(
-        _ type: Value.Type, from stored: any Decoder, inherited: [Defaults]
+        _ type: Value.Type, from stored: any Decoder, inherited: [Defaults], trace: DecodingTrace?
     ) throws -> Value {
         // An absent dictionary entry is not a missing field.
         let inherited = type is any AnyDictionary.Type ? [] : inherited
         let own = (type as? any Defaulted.Type).flatMap { Defaults(of: $0.init()) }
-        return try Value(from: OverlayDecoder(stored: stored, defaults: (own.map { [$0] } ?? []) + inherited))
+        let defaults = (own.map { [$0] } ?? []) + inherited
+        let value = try Value(from: OverlayDecoder(stored: stored, defaults: defaults, trace: trace))
+        if let trace {
+            if type is any AnyDictionary.Type { trace.isDictionary = true }
+            if let set = value as? any AnySet { trace.hasMergedElements = set.count < trace.children.count }
+        }
+        return value
     }
 
     /// Whether the type must go straight to the real decoder, either because the decoder handles it specially
@@ -69,6 +85,9 @@ private struct Defaults {
 private protocol AnyDictionary {}
 extension Dictionary: AnyDictionary {}
 
+private protocol AnySet { var count: Int { get } }
+extension Set: AnySet {}
+
 /// Adds the coding path to Foundation's error for an out-of-range number, which lacks one.
 private func withCodingPath<Value: Decodable>(
     _ type: Value.Type, _ path: @autoclosure () -> [any CodingKey], _ decode: () throws -> Value
@@ -82,16 +101,18 @@ private struct OverlayDecoder: Decoder {
     let stored: any Decoder
     /// The default values to search for a missing field, from the innermost type outward.
     let defaults: [Defaults]
+    let trace: DecodingTrace?
 
     var codingPath: [any CodingKey] { stored.codingPath }
     var userInfo: [CodingUserInfoKey: Any] { stored.userInfo }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) throws -> KeyedDecodingContainer<Key> {
-        KeyedDecodingContainer(OverlayFields(stored: try stored.container(keyedBy: type), defaults: defaults))
+        KeyedDecodingContainer(
+            OverlayFields(stored: try stored.container(keyedBy: type), defaults: defaults, trace: trace))
     }
 
     func unkeyedContainer() throws -> any UnkeyedDecodingContainer {
-        OverlayElements(stored: try stored.unkeyedContainer())
+        OverlayElements(stored: try stored.unkeyedContainer(), trace: trace)
     }
 
     func singleValueContainer() throws -> any SingleValueDecodingContainer {
@@ -104,6 +125,7 @@ private struct OverlayDecoder: Decoder {
 private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     let stored: KeyedDecodingContainer<Key>
     let defaults: [Defaults]
+    let trace: DecodingTrace?
 
     var codingPath: [any CodingKey] { stored.codingPath }
     var allKeys: [Key] { stored.allKeys }
@@ -111,6 +133,7 @@ private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     func decodeNil(forKey key: Key) throws -> Bool { try stored.decodeNil(forKey: key) }
 
     func decode<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value {
+        let trace = trace?.read(key.stringValue)
         guard stored.contains(key) else {
             guard let standard = defaults.lazy.compactMap({ $0[key] }).first else {
                 return try stored.decode(type, forKey: key)
@@ -122,7 +145,7 @@ private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
         }
         let inner = defaults.compactMap { $0[key].flatMap { Defaults(json: $0) } }
         return try Overlay.decode(
-            type, from: try stored.superDecoder(forKey: key), inherited: inner)
+            type, from: try stored.superDecoder(forKey: key), inherited: inner, trace: trace)
     }
 
     // Manually nested containers and enum cases have no defaults of their own.
@@ -131,19 +154,22 @@ private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
         keyedBy type: Nested.Type, forKey key: Key
     ) throws -> KeyedDecodingContainer<Nested> {
         let nested = try stored.nestedContainer(keyedBy: type, forKey: key)
-        return KeyedDecodingContainer(OverlayFields<Nested>(stored: nested, defaults: []))
+        return KeyedDecodingContainer(
+            OverlayFields<Nested>(stored: nested, defaults: [], trace: trace?.read(key.stringValue)))
     }
 
     func nestedUnkeyedContainer(forKey key: Key) throws -> any UnkeyedDecodingContainer {
-        OverlayElements(stored: try stored.nestedUnkeyedContainer(forKey: key))
+        OverlayElements(
+            stored: try stored.nestedUnkeyedContainer(forKey: key), trace: trace?.read(key.stringValue))
     }
 
     func superDecoder() throws -> any Decoder {
-        OverlayDecoder(stored: try stored.superDecoder(), defaults: [])
+        OverlayDecoder(stored: try stored.superDecoder(), defaults: [], trace: trace?.read("super"))
     }
 
     func superDecoder(forKey key: Key) throws -> any Decoder {
-        OverlayDecoder(stored: try stored.superDecoder(forKey: key), defaults: [])
+        OverlayDecoder(
+            stored: try stored.superDecoder(forKey: key), defaults: [], trace: trace?.read(key.stringValue))
     }
 }
 
@@ -156,6 +182,10 @@ private struct IndexKey: CodingKey {
 
 private struct OverlayElements: UnkeyedDecodingContainer {
     var stored: any UnkeyedDecodingContainer
+    let trace: DecodingTrace?
+
+    /// The trace of the element that `stored` has just returned.
+    private var lastTrace: DecodingTrace? { trace?.read(String(currentIndex - 1)) }
 
     var codingPath: [any CodingKey] { stored.codingPath }
     var count: Int? { stored.count }
@@ -168,22 +198,22 @@ private struct OverlayElements: UnkeyedDecodingContainer {
             let place = IndexKey(intValue: currentIndex)
             return try withCodingPath(type, codingPath + [place]) { try stored.decode(type) }
         }
-        return try Overlay.decode(type, from: try stored.superDecoder(), inherited: [])
+        return try Overlay.decode(type, from: try stored.superDecoder(), inherited: [], trace: lastTrace)
     }
 
     mutating func nestedContainer<Nested: CodingKey>(
         keyedBy type: Nested.Type
     ) throws -> KeyedDecodingContainer<Nested> {
         let nested = try stored.nestedContainer(keyedBy: type)
-        return KeyedDecodingContainer(OverlayFields<Nested>(stored: nested, defaults: []))
+        return KeyedDecodingContainer(OverlayFields<Nested>(stored: nested, defaults: [], trace: lastTrace))
     }
 
     mutating func nestedUnkeyedContainer() throws -> any UnkeyedDecodingContainer {
-        OverlayElements(stored: try stored.nestedUnkeyedContainer())
+        OverlayElements(stored: try stored.nestedUnkeyedContainer(), trace: lastTrace)
     }
 
     mutating func superDecoder() throws -> any Decoder {
-        OverlayDecoder(stored: try stored.superDecoder(), defaults: [])
+        OverlayDecoder(stored: try stored.superDecoder(), defaults: [], trace: lastTrace)
     }
 }
 
@@ -198,6 +228,7 @@ private struct OverlayValue: SingleValueDecodingContainer {
         guard !Overlay.isPlain(type) else {
             return try withCodingPath(type, codingPath) { try stored.decode(type) }
         }
-        return try Overlay.decode(type, from: decoder.stored, inherited: decoder.defaults)
+        return try Overlay.decode(
+            type, from: decoder.stored, inherited: decoder.defaults, trace: decoder.trace)
     }
 }

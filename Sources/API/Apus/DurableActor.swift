@@ -64,6 +64,9 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// deploy a fix.
     var migrations: [SQL] { get }
 
+    /// The former names of this kind and of its schedules.
+    var formerNames: [FormerName] { get }
+
     /// The routes at which other services deliver signed events to this kind's queues.
     var webhooks: [Webhook<Self>] { get }
 
@@ -244,7 +247,26 @@ extension DurableActor where RunOutput == NoOutput {
 public protocol Defaulted: Codable, Sendable { init() }
 
 /// The state of an actor: a `Codable` struct in which every property has a default value.
-public protocol DurableState: Defaulted { init() }
+///
+/// A stored property that the type does not read is kept, so a rollback finds it again.
+public protocol DurableState: Defaulted {
+    init()
+    /// The renamed and removed properties, at any depth.
+    static var propertyChanges: [PropertyChange] { get }
+    /// The conversions from older state types, oldest first. Append new entries, and never remove one.
+    static var stateMigrations: [StateMigration] { get }
+    /// Whether nodes wake hibernated actors to apply their state migrations and erase removed properties.
+    static var updatesInBackground: Bool { get }
+}
+
+extension DurableState {
+    /// By default, no property is renamed or removed.
+    public static var propertyChanges: [PropertyChange] { [] }
+    /// By default, a state has no migrations.
+    public static var stateMigrations: [StateMigration] { [] }
+    /// By default, each state is updated when its actor next wakes.
+    public static var updatesInBackground: Bool { false }
+}
 
 /// A group of actions, queues or events. Each `let` property declares one member and provides its name.
 ///

@@ -9,13 +9,14 @@ package enum AuthorizeRule: Sendable {
 extension KindDefinition {
     var authorize: AuthorizeRule? {
         if Definition.AuthorizeOutput.self != NoAuthorization.self {
-            return .synchronous { [definition] in
-                Self.allows(try definition.authorize($0, $1) as Definition.AuthorizeOutput)
+            return .synchronous { [definition, names] in
+                Self.allows(try definition.authorize($0, names.current($1)) as Definition.AuthorizeOutput)
             }
         }
         guard Definition.AsyncAuthorizeOutput.self != NoAuthorization.self else { return nil }
-        return .asynchronous { [definition] in
-            Self.allows(try await definition.authorize($0, $1) as Definition.AsyncAuthorizeOutput)
+        return .asynchronous { [definition, names] in
+            Self.allows(
+                try await definition.authorize($0, names.current($1)) as Definition.AsyncAuthorizeOutput)
         }
     }
 

@@ -24,7 +24,7 @@ extension PayloadCoding {
     }
 
     /// Returns a readable description of a decoding error.
-    static func explain(_ error: any Error) -> String {
+    package static func explain(_ error: any Error) -> String {
         (error as? DecodingError).map { validation($0, in: []).message } ?? "\(error)"
     }
 

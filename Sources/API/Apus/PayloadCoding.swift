@@ -134,6 +134,11 @@ package enum PayloadCoding {
         }
     }
 
+    /// Returns the members of the JSON that a type reads.
+    static func trace<Value: Decodable>(_ type: Value.Type, in bytes: [UInt8]) throws -> DecodingTrace {
+        try decoder.decode(TracedDecoding<Value>.self, from: Data(bytes)).trace
+    }
+
     /// Decodes a value, and adds the coding path to the error for an out-of-range number.
     static func decodeWithPaths<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
         do { return try decode(type, from: bytes) } catch DecodingError.dataCorrupted(let context)

@@ -10,13 +10,15 @@ public struct ActorQueryWithInput<
 >: Sendable, Declared {
     package let identity = Identity()
     package let explicitName: String?
+    package let formerName: String?
     let body: @Sendable (ActorView<Definition>, Input) throws -> Output
 
     /// Declares a query with an input. `name` defaults to the property's name.
     public init(
-        name: String? = nil, _ body: @escaping @Sendable (ActorView<Definition>, Input) throws -> Output
+        name: String? = nil, formerly: String? = nil,
+        _ body: @escaping @Sendable (ActorView<Definition>, Input) throws -> Output
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = body
     }
 }

@@ -32,7 +32,24 @@ struct RecordReader: Sendable {
     }
 }
 
+extension Workflow {
+    /// See `RunDriver.deployCheck`.
+    package var deployCheck: (@Sendable (String) -> Void)? { driver.deployCheck }
+}
+
 extension RecordReader {
+    /// Reports the members of a loop's state that its next iteration would drop, during a deploy check.
+    func reportUnread<Value: Codable>(_ type: Value.Type, in bytes: [UInt8]) {
+        guard let report = driver.deployCheck,
+            let plain = try? PayloadCoding.encode(PayloadCoding.decode(type, from: bytes)), plain != bytes,
+            let unread = try? UnreadValues(in: bytes, PayloadCoding.trace(type, in: bytes), removed: [])
+        else { return }
+        for path in Set(unread.following(plain).paths).sorted() {
+            report(
+                "the loop \"\(name)\" would drop \"\(path)\" from its state; keep that name with CodingKeys")
+        }
+    }
+
     /// Stalls the run because its history is incompatible with the code. Returns the error to throw.
     func mismatch(_ what: String) -> any Error {
         driver.stall("at \"\(HistoryPath(path.components + [.name(name)]))\" \(what)", in: scope)

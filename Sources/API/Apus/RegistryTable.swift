@@ -4,15 +4,17 @@ import Synchronization
 
 /// The names of a registry's kinds.
 package struct RegistryTable<R: Registry>: Sendable {
-    private let names: [(name: String, type: any Any.Type)]
+    private let names: [(label: String, name: String, type: any Any.Type)]
 
     init() {
         names = Mirror(reflecting: R()).children.compactMap { child in
-            child.label.map { ($0, type(of: child.value)) }
+            child.label.map {
+                ($0, (child.value as? any DurableActor)?.storedKindName(for: $0) ?? $0, type(of: child.value))
+            }
         }
     }
 
-    /// Returns the name of a kind.
+    /// Returns the stored name of a kind.
     /// - Throws: `request.malformed` if the kind is not a stored property of the registry, or if its type has
     ///   no properties and is registered more than once.
     package func name<Definition: DurableActor>(
@@ -24,7 +26,7 @@ package struct RegistryTable<R: Registry>: Sendable {
         // apart.
         let text = "\(path)"
         guard MemoryLayout<Definition>.size > 0,
-            let name = candidates.first(where: { text.hasSuffix("." + $0.name) })
+            let name = candidates.first(where: { text.hasSuffix("." + $0.label) })
         else {
             throw .badRequest(
                 candidates.isEmpty

@@ -15,6 +15,8 @@ package protocol RunDriver: AnyObject, Sendable {
     func inputDigest(in branch: WorkflowCore.Node) -> InputDigest
     /// Stalls the run until compatible code is deployed. No further operation of this execution is performed.
     func stall(_ reason: String, in scope: WorkflowCore.Node)
+    /// Reports a problem that would not stall the run. It is nil outside a deploy check.
+    var deployCheck: (@Sendable (String) -> Void)? { get }
 
     @concurrent func step(_ request: StepRequest) async throws -> OperationResult
     /// Waits until the named step could start immediately. Does not wait if the operation `earlier` is

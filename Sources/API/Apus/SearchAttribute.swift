@@ -81,7 +81,7 @@ extension KindDefinition {
         guard let state, !TypedInstance<Definition>.isNoState(state) else {
             return attributeTable.record(of: Definition.State())
         }
-        return attributeTable.record(of: try PayloadCoding.decode(Definition.State.self, from: state))
+        return attributeTable.record(of: try stateCoding.decode(Definition.State.self, from: state))
     }
 }
 

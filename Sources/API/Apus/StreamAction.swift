@@ -13,15 +13,16 @@ public struct ActorStreamAction<
 >: Sendable, Declared {
     package let identity = Identity()
     package let explicitName: String?
+    package let formerName: String?
     let body: @Sendable (ActionContext<Definition>, Input, ValueWriter<Value>) async throws -> Void
 
     /// Declares a streaming action with an input. `name` defaults to the property's name.
     public init(
-        name: String? = nil,
+        name: String? = nil, formerly: String? = nil,
         _ body:
             @escaping @Sendable (ActionContext<Definition>, Input, ValueWriter<Value>) async throws -> Void
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = body
     }
 }
@@ -29,10 +30,10 @@ public struct ActorStreamAction<
 extension ActorStreamAction where Input == NoInput {
     /// Declares a streaming action without an input.
     public init(
-        name: String? = nil,
+        name: String? = nil, formerly: String? = nil,
         _ body: @escaping @Sendable (ActionContext<Definition>, ValueWriter<Value>) async throws -> Void
     ) {
-        explicitName = name
+        (explicitName, formerName) = (name, formerly)
         self.body = { context, _, stream in try await body(context, stream) }
     }
 }

@@ -95,7 +95,14 @@ extension Turn {
     }
 
     /// Cancels the schedule with this name, if there is one.
-    public mutating func cancelSchedule(_ name: String) { effects.schedules.append(.cancel(name)) }
+    public mutating func cancelSchedule(_ name: String) {
+        // A repeating schedule is named after its action by default, so it follows the action's rename.
+        let names = instance.kind.names
+        if let former = names.schedules[name] ?? names.actions[name] {
+            effects.schedules.append(.cancel(former))
+        }
+        effects.schedules.append(.cancel(name))
+    }
 
     private mutating func repeating<Output>(
         _ call: ActionCall<Output>, _ name: String?, _ missed: MissedTimes, _ overlap: OverlappingTimes,
@@ -110,6 +117,11 @@ extension Turn {
                 action "\(chosen)" is scheduled twice; give each schedule a name with schedule(…, \
                 named: …)
                 """)
+        }
+        if name == nil, case let current = instance.kind.names.actions.currentName(of: chosen),
+            current != chosen
+        {
+            effects.schedules.append(.cancel(current))
         }
         return add(call, chosen, missed, overlap, rule)
     }
@@ -130,10 +142,13 @@ extension Turn {
                 throw ActorError(
                     .scheduleInvalid, "the schedule \(rule.description) would never fire")
             }
+            let stored = instance.kind.names.schedules[name] ?? name
+            // A release that did not declare the rename may have stored a second schedule.
+            if stored != name { effects.schedules.append(.cancel(name)) }
             effects.schedules.append(
                 .set(
                     Schedule(
-                        name: name, action: try call.name.get(), input: try call.input.get(), rule: rule,
+                        name: stored, action: try call.name.get(), input: try call.input.get(), rule: rule,
                         missed: missed, overlap: overlap, next: next)))
         } catch let fault as ScheduleRule.Fault {
             deferredError = ActorError(.scheduleInvalid, fault.description)

@@ -41,6 +41,7 @@ extension Workflow {
         var place = try await driver.enterLoop(name, in: scope, state: try PayloadCoding.encode(state))
         let record = record(of: name)
         if let result = place.result { return try record.read(Result.self, from: result) }
+        record.reportUnread(LoopState.self, in: place.state)
         while true {
             var state = try record.read(LoopState.self, from: place.state)
             var iteration = iteration(place.iteration, of: name, scope: place.scope)

@@ -160,7 +160,8 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         let document = try await unwrapped { () async throws(ClientError) in
             try await connection.describe(address)
         }
-        return try PayloadCoding.decode(ActorSnapshot.self, from: document.bytes)
+        return try PayloadCoding.decode(
+            ActorSnapshot.self, from: StateCoding.updating(Definition.State.self, in: document.bytes))
     }
 
     /// Applies a management command to the actor or its run, and records `person` as its author.

@@ -67,7 +67,8 @@ extension KindReference {
         try page.confirm(search)
         let actors = zip(page.actors, try ActorPage(Payload(document)).actors).map { listed, actor in
             let state = try? PayloadCoding.decode(
-                ListedState<Definition.State>.self, from: actor.description.bytes)
+                ListedState<Definition.State>.self,
+                from: StateCoding.updating(Definition.State.self, in: actor.description.bytes))
             return SearchPage.Actor(key: actor.address.key, state: state?.state, run: listed.run)
         }
         return SearchPage(

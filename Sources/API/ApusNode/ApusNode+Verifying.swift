@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusRuntime
 import Foundation
 
@@ -58,6 +59,7 @@ extension ApusNode {
         }
         let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         var count = 0
+        var checkers: [ClusterID: ReplayChecker] = [:]
         for (number, line) in lines.enumerated() where line.contains(where: { !$0.isWhitespace }) {
             let run: SavedRun
             do { run = try SavedRun(line: String(line)) } catch {
@@ -68,9 +70,10 @@ extension ApusNode {
                         """)
             }
             count += 1
-            guard try !run.hasEnded, let reason = try await ReplayChecker.mismatch(of: run, for: kinds) else {
-                continue
-            }
+            let checker = try checkers[run.clusterID] ?? ReplayChecker(kinds, cluster: run.clusterID)
+            checkers = [try run.clusterID: checker]
+            let reason = try await checker.problems(of: run).joined(separator: "; ")
+            guard !reason.isEmpty else { continue }
             incompatible.append(IncompatibleRun(actor: try run.address.description, reason: reason))
         }
         return (count, incompatible)

@@ -35,11 +35,15 @@ public enum ApusNode {
             if arguments.first == "serve" { arguments.removeFirst() }
             command = try ServeCommand.parse(arguments)
         } catch { ServeCommand.exit(withError: error) }
-        if let file = command.verify {
-            do { exit(try await verify(registry, file) ? 0 : 1) } catch {
-                report("\(error)")
-                exit(1)
+        do {
+            if let file = command.verify { exit(try await verify(registry, file) ? 0 : 1) }
+            if let file = command.deployCheck {
+                try await ReplayChecker.performCheck(in: file, with: registry)
+                exit(0)
             }
+        } catch {
+            report("\(error)")
+            exit(1)
         }
         do { try await serve(registry, command) } catch {
             report("cannot start: \(error)")

@@ -112,6 +112,10 @@ struct ServeCommand: ParsableCommand {
             """, valueName: "file"))
     var verify: String?
 
+    /// The file through which `apus verify` communicates with this program.
+    @Option(help: .private)
+    var deployCheck: String?
+
     func validate() throws {
         if let text = Self.environment("APUS_LISTEN"), PlainListener(argument: text) == nil {
             throw ValidationError("APUS_LISTEN is \"\(text)\"; expected HOST:PORT or none")

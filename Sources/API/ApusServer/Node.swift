@@ -65,6 +65,9 @@ extension NodeConfiguration {
             if let name { gateway.access.hosts.allow(name) }
         }
         for kind in kinds {
+            if kind.names.label != kind.name {
+                gateway.kindAliases.storedNames[kind.names.label] = try ActorKind(kind.name)
+            }
             guard let authorizer = Authorizer(kind, logger: logger) else { continue }
             logger.info("kind \(kind.name) uses a custom `authorize` method")
             gateway.access.authorizers[kind.name] = { authorizer.ask($0, $1, $2) }

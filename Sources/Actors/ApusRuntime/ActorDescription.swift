@@ -221,11 +221,6 @@ extension FailureRecord {
     }
 }
 
-extension Parking {
-    /// The run status that is reported for a parked actor.
-    var statusName: String { cause == .quarantined ? "quarantined" : "parked" }
-}
-
 extension BranchRecord {
     fileprivate var document: EntryDocument.Branch {
         EntryDocument.Branch {

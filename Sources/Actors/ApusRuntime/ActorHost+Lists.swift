@@ -151,9 +151,9 @@ extension Shard {
                 let isGone = actor.run.record.status == .destroyed
                 text =
                     isGone ? nil : try? ActorFilter.cut(Payload(encoding: ActorDocument(actor)), to: fields)
-            } else if !owned.actors.unreadable.isEmpty {
+            } else if !owned.actors.unreadable.isEmpty || !owned.actors.undeliverable.isEmpty {
                 // Only the shard knows which hibernated actors this program cannot read.
-                text = try? store.listing(of: address, in: owned.id, fields: fields, owned.actors.unreadable)
+                text = try? store.listing(of: address, in: owned.id, fields: fields, owned.actors.problem)
             } else {
                 continue
             }
@@ -168,11 +168,11 @@ extension HostStore {
     /// The description of a stored actor in a list; nil if there is no such actor.
     fileprivate func listing(
         of address: ActorAddress, in partition: PartitionID, fields: Set<String>,
-        _ unreadable: [ActorID: Parking] = [:]
+        _ problem: (ActorID) -> Parking? = { _ in nil }
     ) throws -> Payload? {
         guard let actor = try actor(at: address, in: partition), !actor.isTombstone else { return nil }
         // An undecodable actor is omitted instead of failing the whole list.
-        let description = try? ActorDocument(actor, in: partition, self, parking: unreadable[actor.id])
+        let description = try? ActorDocument(actor, in: partition, self, parking: problem(actor.id))
         return try description.map { try ActorFilter.cut(Payload(encoding: $0), to: fields) }
     }
 }

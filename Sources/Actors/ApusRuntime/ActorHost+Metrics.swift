@@ -40,7 +40,7 @@ extension ActorHost {
                 var kinds: [String: Int] = [:]
                 for actor in shard.live.values { kinds[actor.address.kind.name, default: 0] += 1 }
                 let actors = shard.partitions.values.map(\.actors)
-                let stalled = actors.reduce(0) { $0 + $1.stalled.count }
+                let stalled = actors.reduce(0) { $0 + $1.stalled.union($1.undeliverable.keys).count }
                 let unreadable = actors.reduce(0) { $0 + $1.unreadable.count }
                 let connections = shard.partitions.values.reduce(0) { $0 + $1.connections.connectionCount }
                 return (shard.counters, kinds, shard.partitions.timerCount, stalled, unreadable, connections)

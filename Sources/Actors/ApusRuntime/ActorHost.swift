@@ -24,6 +24,9 @@ package final class ActorHost: ActorService {
     let runCounts = RunCountCache()
     let searchGate = SearchGate()
     private let backfill: AsyncStream<PartitionID>.Continuation?
+    private let stateUpdates: AsyncStream<PartitionID>.Continuation?
+    /// The names of the kinds that have renamed actions or queues.
+    private let renames: [String: StoredNames]
     let scheduleReviews: [ScheduleReview]
     private let zonePolling: Task<Void, any Error>?
     private let memoryWatch: Task<Void, any Error>?
@@ -59,6 +62,8 @@ package final class ActorHost: ActorService {
         self.shards = shards
         ring = store.identity.ring
         backfill = AttributeBackfill.start(on: shards)
+        stateUpdates = StateUpdater.start(on: shards)
+        renames = definitions.mapValues(\.names).filter { !$1.actions.isEmpty || !$1.queues.isEmpty }
         scheduleReviews = shards.map(ScheduleReview.init)
         zonePolling = clock.isReal ? ScheduleReview.poll(scheduleReviews) : nil
         memoryWatch = MemoryWatch.start(shards, settings, logger)
@@ -70,6 +75,7 @@ package final class ActorHost: ActorService {
             shard.partitions.onServing = { [weak self] partition in
                 self?.retryMessages(to: partition)
                 review.add(partition)
+                self?.stateUpdates?.yield(partition)
             }
             shard.partitions.requestBackfill = { [weak self] in self?.backfill?.yield($0) }
             shard.ask = { [weak self] request, reply in
@@ -98,6 +104,7 @@ package final class ActorHost: ActorService {
     deinit {
         zonePolling?.cancel()
         backfill?.finish()
+        stateUpdates?.finish()
         memoryWatch?.cancel()
     }
 
@@ -177,6 +184,9 @@ package final class ActorHost: ActorService {
         // The token encodes the partition, so that `abandon` searches only that partition's requests.
         let token = RequestToken(rawValue: number * UInt64(ring.partitionCount) + UInt64(partition.rawValue))
         var (request, deadline) = (request, nil as UInt64?)
+        if let names = renames[request.target.kind.name] {
+            request.operation = names.resolve(request.operation)
+        }
         if let millis = request.timeLeftMillis {
             let reading = shard.time.clock.reading()
             deadline = ShardRequest.deadline(in: millis, from: reading.monotonic)
@@ -284,6 +294,7 @@ package final class ActorHost: ActorService {
     /// Stops the shard threads without saving anything, to simulate a crash in tests.
     package func abandon() {
         backfill?.finish()
+        stateUpdates?.finish()
         for shard in shards { shard.executor.stop() }
     }
 
@@ -291,6 +302,7 @@ package final class ActorHost: ActorService {
     /// every run, waits for the last commits, and closes the store. No accepted work is lost (A7).
     package func stop() async throws {
         backfill?.finish()
+        stateUpdates?.finish()
         await endSteps(within: stepStopTimeout)
         for shard in shards { await shard.executor.run { shard.stop.settleActors(of: shard) } }
         for shard in shards {

@@ -54,8 +54,8 @@ package struct HostSettings: Sendable {
     package var steppedSeed: UInt64?
     /// Enables trap containment in a host without threads.
     package var steppedTraps: SteppedTraps?
-    /// If set, runs only replay their history. The closure receives the incompatibility, or nil on success.
-    package var replayCheck: (@Sendable (_ mismatch: String?) -> Void)?
+    /// If set, runs only replay their history. It receives the incompatibilities.
+    package var replayCheck: ReplayFindings?
     /// If set, runs replay before each new operation. The closure receives each difference that this reveals.
     package var replayAudit: (@Sendable (_ finding: String) -> Void)?
     /// Whether no other program has written to the store. Only a test can know this.

@@ -36,6 +36,7 @@ package struct GatewayConfiguration: Sendable {
     package var servesInspector = true
     /// Generated documents, keyed by their paths under `/api/`.
     package var documents: [String: GatewayDocument] = [:]
+    package var kindAliases: KindAliases = KindAliases()
     /// The routes below `/webhooks`.
     package var webhooks: [WebhookRoute] = []
     /// The server for `/mcp`, or `nil` if MCP is disabled.

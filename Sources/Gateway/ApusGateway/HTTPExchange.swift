@@ -85,7 +85,8 @@ final class HTTPExchange {
             && head.headers.contains(name: "access-control-request-method")
         do throws(HTTPRoute.Refusal) {
             if isForeign { throw HTTPRoute.Refusal(error: .foreignOrigin) }
-            let route = try HTTPRoute(method: head.method.rawValue, uri: head.uri)
+            let route = configuration.kindAliases.resolve(
+                try HTTPRoute(method: head.method.rawValue, uri: head.uri))
             if let hostRejection, !route.isPublic { throw HTTPRoute.Refusal(error: hostRejection) }
             switch route {
             // These routes pass the body to their handlers unchanged, so it may be compressed.

@@ -163,7 +163,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         }
         let frame: ClientFrame
         do throws(FrameError) {
-            frame = try ClientFrame.decode(incoming.span)
+            frame = gateway.configuration.kindAliases.resolve(try ClientFrame.decode(incoming.span))
         } catch {
             if session.hasReceivedHello, let refusal = ClientFrame.refusal(of: incoming, error) {
                 return append(refusal)

@@ -22,6 +22,7 @@ package enum NearMisses {
         found += group(Definition.Actions.self, "Actions") + group(Definition.Queues.self, "Queues")
         found += group(Definition.Events.self, "Events")
         found += group(Definition.SearchAttributes.self, "SearchAttributes")
+        found += stateSettings(of: Definition.State.self, members)
         if let shared = ValueLayout.mutableClass(in: Definition.State.self) {
             found.append(
                 "State contains the class `\(shared)`, whose changes survive a failed turn; use a struct")
@@ -89,7 +90,7 @@ package enum NearMisses {
             let similar = members.filter { !$0.isMethod && resembles($0) }
             let isDeclared = similar.contains {
                 $0.name == name && !$0.isStatic && $0.shape == (type.hasPrefix("[") ? "Array" : type)
-                    && $0.mentions([type, "SQL", "Webhook"])
+                    && $0.mentions([type, "SQL", "Webhook", "FormerName"])
             }
             guard !isDeclared, let miss = similar.first, isDefault() else { return [] }
             return [
@@ -114,7 +115,25 @@ package enum NearMisses {
             "connectionOptions", "ConnectionOptions",
             isDefault: "\(definition.connectionOptions)" == "\(ConnectionOptions())"
         ) { $0.mentions(["ConnectionOptions"]) }
+        found += check("formerNames", "[FormerName]", isDefault: definition.formerNames.isEmpty) {
+            $0.mentions(["FormerName"])
+        }
         return found
+    }
+
+    /// Reports state changes that have another name, or that are declared on the kind instead of its state.
+    private static func stateSettings(of state: any DurableState.Type, _ members: [TypeMember]) -> [String] {
+        let own = TypeMember.declared(in: String(reflecting: state))
+        return [
+            ("propertyChanges", "PropertyChange", state.propertyChanges.isEmpty),
+            ("stateMigrations", "StateMigration", state.stateMigrations.isEmpty),
+        ].compactMap { name, type, isDefault in
+            let others = members + own.filter { $0.name != name || !$0.isStatic || $0.shape != "Array" }
+            guard isDefault, let miss = others.first(where: { !$0.isMethod && $0.mentions([type]) }) else {
+                return nil
+            }
+            return "`\(miss.name)` would be ignored; write `static let \(name): [\(type)] = …` in State"
+        }
     }
 
     // MARK: Groups

@@ -62,7 +62,7 @@ package struct Schedule: Hashable, Sendable {
         }
     }
 
-    func encoded() -> [UInt8] {
+    package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: input.count + 64)
         writer.byte(Self.version)
         writer.string(name)

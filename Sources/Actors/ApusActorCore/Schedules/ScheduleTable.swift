@@ -24,6 +24,17 @@ package struct ScheduleTable: Sendable {
     /// The firings that this activation has started and not yet ended.
     private var inProgress: Set<UInt64> = []
 
+    /// The invocations that the code of this activation cannot perform, each with the reason.
+    private var blocked: [Invocation: String] = [:]
+    /// The wake time for blocked work. A new owner wakes the actor sooner; see `ScheduleReview`.
+    private var blockedUntil: Timestamp?
+
+    /// An action and its input.
+    package struct Invocation: Hashable, Sendable {
+        package var action: String
+        package var input: [UInt8]
+    }
+
     package init() {}
 
     /// The schedule with that name.
@@ -103,24 +114,35 @@ package struct ScheduleTable: Sendable {
 
     /// The next time at which an active actor must process its schedules.
     package var timer: Timestamp? {
-        let open = firings.first { $0.outcome == .running && !inProgress.contains($0.number) }?.due
-        let next = schedules.values.filter { !isBlockedByOverlap($0) }.map(\.next).min()
-        return [open, next].compactMap { $0 }.min()
+        let next = schedules.values.filter(mayFire).map(\.next).min()
+        return [interrupted?.due, next].compactMap { $0 }.min()
     }
 
     /// The wake time to store, for use after hibernation or a restart.
     package var wake: Timestamp? {
-        let open = firings.first { $0.outcome == .running }?.due
-        return [open, schedules.values.map(\.next).min()].compactMap { $0 }.min()
+        let open = firings.first(where: isOpen)?.due
+        let next = schedules.values.filter { blocked[$0.invocation] == nil }.map(\.next).min()
+        return [open, next, blockedReason == nil ? nil : blockedUntil].compactMap { $0 }.min()
     }
 
-    /// Returns whether a schedule's next firing is queued behind a running one.
-    private func isBlockedByOverlap(_ schedule: Schedule) -> Bool {
-        schedule.overlap == .queue && isRunning(schedule.name)
+    private func isOpen(_ firing: Firing) -> Bool {
+        firing.outcome == .running && blocked[firing.invocation] == nil
+    }
+
+    /// The first firing that must be repeated, because its outcome was not recorded.
+    private var interrupted: Firing? { firings.first { isOpen($0) && !inProgress.contains($0.number) } }
+
+    private func firstDue(at now: Timestamp) -> Schedule? {
+        schedules.values.filter { $0.next <= now && mayFire($0) }.min { $0.isDue(before: $1) }
+    }
+
+    /// Returns false if a schedule is blocked, or if its next firing is queued behind a running one.
+    private func mayFire(_ schedule: Schedule) -> Bool {
+        blocked[schedule.invocation] == nil && !(schedule.overlap == .queue && isRunning(schedule.name))
     }
 
     private func isRunning(_ schedule: String) -> Bool {
-        firings.contains { $0.outcome == .running && $0.schedule.utf8.elementsEqual(schedule.utf8) }
+        firings.contains { isOpen($0) && $0.schedule.utf8.elementsEqual(schedule.utf8) }
     }
 
     /// The result of processing a due time.
@@ -134,11 +156,8 @@ package struct ScheduleTable: Sendable {
     /// Starts or skips the earliest due firing, or returns nil if none is due. `namingWork` sets a new
     /// firing's `namesWork`.
     package mutating func next(at now: Timestamp, namingWork: Bool = false) -> Due? {
-        let due = schedules.values.filter { $0.next <= now && !isBlockedByOverlap($0) }
-            .min { $0.isDue(before: $1) }
-        if let open = firings.first(where: { $0.outcome == .running && !inProgress.contains($0.number) }),
-            open.due <= due?.next ?? now
-        {
+        let due = firstDue(at: now)
+        if let open = interrupted, open.due <= due?.next ?? now {
             // Repeat a firing whose outcome was not recorded.
             inProgress.insert(open.number)
             return .fire(open, [])
@@ -204,6 +223,42 @@ package struct ScheduleTable: Sendable {
         return changes
     }
 
+    // MARK: Changed code
+
+    /// The invocations of all schedules and unfinished firings.
+    package var pendingInvocations: [Invocation] {
+        schedules.values.map(\.invocation) + firings.filter { $0.outcome == .running }.map(\.invocation)
+    }
+
+    /// Why a schedule cannot fire; nil if none is blocked.
+    package var blockedReason: String? {
+        blocked.isEmpty ? nil : pendingInvocations.compactMap { blocked[$0] }.min()
+    }
+
+    /// The invocations that `next` chooses between.
+    package func candidates(at now: Timestamp) -> [Invocation] {
+        [interrupted?.invocation, firstDue(at: now)?.invocation].compactMap { $0 }
+    }
+
+    /// Keeps an invocation from firing in this activation. Its schedules stay stored and due.
+    package mutating func block(_ invocation: Invocation, because reason: String, at now: Timestamp) {
+        blocked[invocation] = reason
+        blockedUntil = now + .seconds(86_400)
+    }
+
+    /// Fails the blocked firings of a schedule that is being cancelled.
+    package mutating func endBlockedFirings(of name: String) -> [Change] {
+        firings.filter { $0.schedule == name && $0.outcome == .running }.flatMap { firing in
+            blocked[firing.invocation].map { end(firing, .failed($0), at: firing.startedAt) } ?? []
+        }
+    }
+
+    /// Replaces action names in memory.
+    package mutating func renameActions(_ name: (String) -> String) {
+        for (id, schedule) in schedules { schedules[id]?.action = name(schedule.action) }
+        for index in firings.indices { firings[index].action = name(firings[index].action) }
+    }
+
     // MARK: Storage
 
     /// Loads a stored item. Items must be loaded in identifier order.
@@ -223,7 +278,13 @@ package struct ScheduleTable: Sendable {
     }
 }
 
+extension Firing {
+    fileprivate var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
+}
+
 extension Schedule {
+    fileprivate var invocation: ScheduleTable.Invocation { .init(action: action, input: input) }
+
     /// Orders schedules by their next time, then by name.
     fileprivate func isDue(before other: Schedule) -> Bool {
         next == other.next ? name.utf8.lexicographicallyPrecedes(other.name.utf8) : next < other.next

@@ -127,6 +127,7 @@ extension LiveActor: ScheduleHost {
     var mayFireSchedules: Bool {
         // A run that crashed the process stalls without a wake time, and its actor only serves requests.
         !isParked && !shard.isStopping && !shard.stop.holdsSteps && !partition.holdsSteps
+            && shard.settings.replayCheck == nil
             && !(run.record.status == .stalled && run.wakeTime(after: commit.wake) == .never)
     }
 

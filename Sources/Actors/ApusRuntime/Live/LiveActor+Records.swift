@@ -73,6 +73,9 @@ extension LiveActor {
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
         if changesRun { partition.claims.removeIfStopped(self.id, run.record) }
         lastPosition = shard.append(body, to: partition)
+        if !operations.isEmpty, !partition.actors.undeliverable.isEmpty, id != nil {
+            compatibility.refreshStatus()
+        }
         if changes > 0 { parts.database.connection.recorded(changes, at: lastPosition) }
     }
 

@@ -45,7 +45,9 @@ extension LiveActor {
         if shard.reading.wall.rawValue >= run.progressDeadline { recordProgress() }
         if let horizon = run.endDueWaits(at: time), lifecycle.isActive, scheduleTimer ?? horizon <= horizon {
             // `ScheduleTable` needs the actual time to detect missed firings.
-            parts.schedules.fireNext(at: max(horizon, now), self)
+            let due = max(horizon, now)
+            if scheduleTimer != nil { compatibility.reviewPendingWork(at: due) }
+            parts.schedules.fireNext(at: due, self)
         }
         // The scheduled action may have destroyed the actor.
         guard lifecycle.isActive else { return }

@@ -119,8 +119,8 @@ final class LiveActor: @unchecked Sendable {
     /// Set if an operator parked the actor or it is quarantined. Format version 1 cannot store a quarantine,
     /// which then lasts until the upgrade or the next restart.
     var explicitParking: Parking? { run.record.parking ?? shard.upgradeWaitlist.actors[timerKey]?.quarantine }
-    /// Like `explicitParking`, but also set if this process cannot read the actor's state or database.
-    var parking: Parking? { explicitParking ?? partition.actors.unreadable[id] }
+    /// Like `explicitParking`, but also set if this process cannot use some of the actor's data.
+    var parking: Parking? { explicitParking ?? partition.actors.problem(of: id) }
 
     /// Whether the actor is idle and can hibernate.
     var canHibernate: Bool {

@@ -6,6 +6,7 @@ import ApusProtocol
 /// supports destruction.
 final class ParkedInstance: ActorInstance {
     let encodedState: [UInt8]
+    let unreadPaths: [String] = []
     /// The error for operations that need user code.
     private let refusal: ActorError
 

@@ -141,25 +141,19 @@ final class Inbox {
     private func request(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
         let address = message.target
         let kind = try shard.kind(address)
+        let missing = PendingWork(message)?.missingDeclaration(in: kind)
         switch message.content {
-        case .send(let queue, _, _):
-            guard kind.queues[queue] != nil else {
-                throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
-            }
         case .call(let action, _)
         where ActorRequest.Operation.isForRuns(action) || action == ChildCall.action
             || OutgoingCall.queue(requestedBy: action) != nil:
             partition.calls.begin(message, place)
             return .performed
         case .call(let action, _):
-            guard kind.actions.contains(action) else {
-                throw ActorError.actionNotFound(action, kind: address.kind, known: kind.actions)
-            }
-            if kind.asyncActions.contains(action) {
+            if missing != nil || kind.asyncActions.contains(kind.names.action(action)) {
                 partition.calls.begin(message, place)
                 return .performed
             }
-        case .answer, .returned: break
+        case .send, .answer, .returned: break
         }
         let actor: LiveActor
         switch try partition.actors.find(address) {
@@ -170,21 +164,24 @@ final class Inbox {
                 return .performed
             }
             actor = try partition.actors.create(
-                address, input: nil, for: message.operation, replacing: tombstone)
+                address, input: nil, for: missing == nil ? message.operation.map(kind.names.resolve) : nil,
+                replacing: tombstone)
         }
         guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
         actor.parts.retention.noteUse(actor)
         switch message.content {
         case .send(let queue, let body, let delivery):
             actor.run.note(caller: message.sender)
+            defer { if missing != nil { actor.compatibility.refreshStatus() } }
             return try actor.parts.queues.receive(
-                body, to: queue, delivery, in: message.trace, position: { note(place) }, actor)
+                body, to: kind.names.queue(queue), delivery, in: message.trace, position: { note(place) },
+                actor)
                 ? .performed : hold(message, place)
         case .call(let action, let input):
             if actor.isParked {
                 partition.calls.begin(message, place)
             } else {
-                try actor.receive(action, input, message, at: place)
+                try actor.receive(kind.names.action(action), input, message, at: place)
             }
         case .answer, .returned: break
         }

@@ -21,6 +21,8 @@ final class StoredCalls {
     private var suspended: [ActorAddress: (count: Int, position: LogPosition)] = [:]
     /// The targets whose calls could not be read, and wait for the timer; nil stands for all actors.
     private var unread: Set<ActorAddress?> = []
+    /// The identifiers of the calls that wait for other code.
+    private var undeliverable: Set<[UInt8]> = []
     /// Calls that failed with a temporary error, and are retried when the timer fires.
     private var retries: [(message: ActorMessage, source: PartitionID, number: UInt64)] = []
 
@@ -131,6 +133,10 @@ final class StoredCalls {
             operation = .request(
                 queue: queue, body: Payload(input), timeoutMillis: nil, options: MessageOptions())
         }
+        if let kind = shard.kinds[message.target.kind.name] {
+            if waitsForCode(message, place, kind) { return }
+            operation = kind.names.resolve(operation)
+        }
         var request = ActorRequest(
             target: message.target, operation: operation,
             identity: .key("\(RequestIdentityID.callKeyPrefix)\(place.source.rawValue) \(place.number)"))
@@ -152,6 +158,19 @@ final class StoredCalls {
         work.workName = message.workHash.map(TurnOperation.itemID)
         shard.handle(work)
         if case .getOrCreate = operation { shard.live.capacity.starts.noteCreation(in: partition) }
+    }
+
+    /// Leaves a call stored if this program lacks its action or queue. The next owner repeats it.
+    private func waitsForCode(
+        _ message: ActorMessage, _ place: InboxPosition, _ kind: any ActorKindDefinition
+    ) -> Bool {
+        guard let reason = PendingWork(message)?.missingDeclaration(in: kind),
+            undeliverable.count < shard.settings.waitersMax || undeliverable.contains(place.id)
+        else { return false }
+        if undeliverable.insert(place.id).inserted {
+            shard.logger.error("a call from \(message.sender) to \(message.target) is waiting: \(reason)")
+        }
+        return true
     }
 
     private static let childStarted = ActorReply.output(Payload("true"))

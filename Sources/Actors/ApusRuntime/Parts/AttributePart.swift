@@ -25,9 +25,10 @@ final class AttributePart: ActorPart {
     /// Derives the attributes again if the stored values came from a different schema. Runs user code.
     /// - Returns: whether an operation was added to the next record.
     @discardableResult
-    func refresh(_ host: any TurnHost) -> Bool {
+    func refresh(_ host: any TurnHost, hasNewState: Bool = false) -> Bool {
         let schema = host.kind.attributeSchema
-        guard host.admission.version >= .v3, record?.signature != (schema.isEmpty ? nil : schema.signature)
+        guard host.admission.version >= .v3,
+            hasNewState || record?.signature != (schema.isEmpty ? nil : schema.signature)
         else {
             return false
         }

@@ -54,7 +54,7 @@ final class DatabasePart: ActorPart {
 
     /// The size above which a migration, import or script spans several records; nil if it cannot.
     private func stagingThreshold(_ host: any PartHost) -> Int? {
-        guard host.admission.version >= .v3, host.settings.replayCheck == nil else { return nil }
+        guard host.admission.version >= .v3 else { return nil }
         return 8 * host.settings.stagedPagesPerRecord * PageDelta.pageBytes
     }
 
@@ -78,7 +78,10 @@ final class DatabasePart: ActorPart {
         isInterrupted: Bool, isRetry: Bool = false, _ host: any DatabaseHost,
         done: @escaping (_ failure: (any Error)?) -> Void
     ) {
+        // A deploy check cannot store the records of a large change.
+        let isCheck = host.settings.replayCheck != nil
         guard !isInterrupted else {
+            if isCheck { return done(nil) }
             return StagingDriver(self, host) { [self] failure in
                 if let failure { done(failure) } else { migrate(isInterrupted: false, host, done: done) }
             }.recover()
@@ -94,7 +97,7 @@ final class DatabasePart: ActorPart {
                 }
                 return (staged, TurnEffects())
             }
-            guard let staged else {
+            guard let staged, !isCheck else {
                 host.addToCommit(turn.operations)
                 return done(nil)
             }

@@ -42,7 +42,9 @@ final class QueuePart: ActorPart {
 
     func restore(_ host: any PartHost) throws {
         for item in try host.storage.items(in: .message) {
-            mailbox.restore(try QueuedMessage.decode(item.body))
+            var message = try QueuedMessage.decode(item.body)
+            message.queue = host.kind.names.queue(message.queue)
+            mailbox.restore(message)
         }
     }
 
@@ -216,7 +218,11 @@ final class QueuePart: ActorPart {
         _ host: any QueueHost
     ) throws(ActorError) -> Bool {
         let options = MessageOptions(priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
-        var rules = try validate(body, for: queue, options, decodes: !host.isQuarantined, host)
+        // The sender runs other code. Its message waits until this actor's code declares the queue.
+        var rules =
+            host.kind.queues[queue] == nil
+            ? Queue<NoInput>(capacity: Self.parkedMessagesMax).rules
+            : try validate(body, for: queue, options, decodes: !host.isQuarantined, host)
         host.touch()
         if deduplication.isKnown(messageKey: delivery.deduplicationKey, in: queue) {
             host.record([position()]) {}
@@ -231,7 +237,9 @@ final class QueuePart: ActorPart {
             options: options, sender: RequestOrigin(trace: trace).encoded())
         guard let message = enqueue(outgoing, host) else {
             // Waiting helps only if a run is going to take messages.
-            if host.hasRunEnded || host.isParked { throw .queueFull(queue, capacity: rules.capacity) }
+            if host.hasRunEnded || host.isParked || host.kind.queues[queue] == nil {
+                throw .queueFull(queue, capacity: rules.capacity)
+            }
             return false
         }
         let memory = rememberKey(delivery.deduplicationKey, of: message, host)

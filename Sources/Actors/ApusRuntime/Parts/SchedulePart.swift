@@ -35,7 +35,10 @@ final class SchedulePart: ActorPart {
 
     var wakeTime: Timestamp? { table.wake }
 
-    func restore(_ host: any PartHost) throws { table = try ScheduleTable(host.storage.items(in: .schedule)) }
+    func restore(_ host: any PartHost) throws {
+        table = try ScheduleTable(host.storage.items(in: .schedule))
+        if !host.kind.names.actions.isEmpty { table.renameActions(host.kind.names.action) }
+    }
 
     // MARK: Changes
 
@@ -90,7 +93,9 @@ final class SchedulePart: ActorPart {
     }
 
     /// Returns no operations if the schedule does not exist.
-    func cancel(_ name: String) -> [TurnOperation] { table.cancel(name).operations }
+    func cancel(_ name: String) -> [TurnOperation] {
+        (table.cancel(name) + table.endBlockedFirings(of: name)).operations
+    }
 
     /// Runs a turn, and keeps the due times of schedules that it sets again with the same rule.
     func keepingDueTimes(_ host: any PartHost, _ perform: () -> RecordableTurn?) -> RecordableTurn? {
@@ -119,6 +124,21 @@ final class SchedulePart: ActorPart {
 
     /// Prevents hibernation while a firing is postponed, because it would wake the actor again at once.
     func isBusy(at time: Timestamp) -> Bool { postponedUntil.map { $0 >= time } ?? false }
+
+    /// Blocks due schedules until the next one has an action that this code can perform.
+    /// - Returns: whether any schedule is blocked.
+    func blockUndeliverable(at time: Timestamp, _ host: any TurnHost) -> Bool {
+        var isSettled = table.isEmpty
+        while !exchange(&isSettled, with: true) {
+            for call in table.candidates(at: time) {
+                let work = PendingWork.action(call.action, input: call.input)
+                guard let problem = host.enter(.value, { work.problem(in: host.kind) }) else { continue }
+                table.block(call, because: "a schedule cannot fire: \(problem)", at: time)
+                isSettled = false
+            }
+        }
+        return table.blockedReason != nil
+    }
 
     /// Performs at most one due action, so that other work can run before the next one.
     func fireNext(at time: Timestamp, _ host: any ScheduleHost) {

@@ -16,6 +16,12 @@ struct Activation: ActorProcedure {
             connections: parts.connections)
     }
 
+    /// A node of an earlier release would drop the migration count, so the migrations would run again.
+    private func requireFormatOfMigrations() throws(ActorError) {
+        guard !actor.kind.stateCoding.migrations.isEmpty, shard.store.formatVersion < .v4 else { return }
+        throw .upgradePending("a state migration", needs: .v4)
+    }
+
     // MARK: Creation
 
     /// Writes one record with the actor's input, its run, and the effects of `onCreate` and `onWake`.
@@ -23,6 +29,7 @@ struct Activation: ActorProcedure {
     func create(by request: ActorRequest?, replacing tombstone: Tombstone?) throws {
         let caller: ShardRequest? = if case .request(let request) = shard.caller { request } else { nil }
         let (time, input, trace) = (actor.now, run.input, shard.caller?.trace)
+        try requireFormatOfMigrations()
         run.create(parent: caller?.parent, by: caller?.sender)
         let instance = actor.enter(.state, makeInstance)
         actor.instance = instance
@@ -86,7 +93,10 @@ struct Activation: ActorProcedure {
         if !actor.hasRunEnded { try run.loadHistory() }
         try parts.restore(actor)
         guard !actor.isParked else { return wake() }
-        parts.attributes.refresh(actor)
+        let isUpdated = stored.state.map { $0 != actor.instance.encodedState } ?? false
+        if isUpdated { actor.addToCommit([.set(.state, actor.instance.encodedState)]) }
+        parts.attributes.refresh(actor, hasNewState: isUpdated)
+        actor.compatibility.reportUnreadState()
         migrate(isInterrupted: hasStagedChange) { failure in
             if failure == nil { shard.counters.wakes += 1 }
             wake()
@@ -113,6 +123,10 @@ struct Activation: ActorProcedure {
             return block(.parked(address, parking), state: stored.state)
         }
         if let rejection = actor.lifecycle.rejection { return block(rejection, state: stored.state) }
+        do { try requireFormatOfMigrations() } catch {
+            actor.awaitUpgrade(after: error)
+            return block(error, state: stored.state)
+        }
         do {
             actor.instance = try actor.enter(.state) {
                 let instance = makeInstance()
@@ -120,7 +134,10 @@ struct Activation: ActorProcedure {
                 return instance
             }
         } catch {
-            let reason = actor.turns.failureRecord(of: error).message
+            let reason =
+                error is DecodingError
+                ? PayloadCoding.explain(error) : actor.turns.failureRecord(of: error).message
+            actor.replayCheck?.finish("the state cannot be read: \(reason)")
             if partition.actors.unreadable[actor.id] == nil {
                 shard.logger.error("cannot decode the stored state of \(address): \(reason)")
                 noteUnreadable(ActorError.stateUnreadable.message)
@@ -167,13 +184,15 @@ struct Activation: ActorProcedure {
     /// Calls `onWake`, and then starts the run.
     private func wake() {
         guard !actor.isParked else {
-            shard.settings.replayCheck?(actor.parking?.reason ?? actor.lifecycle.rejection?.message)
+            actor.replayCheck?.finish(actor.parking?.reason ?? actor.lifecycle.rejection?.message)
             return actor.arm()
         }
         run.wake(hasStalledHere: partition.actors.stalled.contains(actor.id)) {
             if !actor.isParked { parts.schedules.followZoneRules(actor) }
             performWakeHook()
+            actor.compatibility.reviewPendingWork()
         }
+        if actor.hasRunEnded { actor.replayCheck?.finish(nil) }
     }
 
     private func performWakeHook() {

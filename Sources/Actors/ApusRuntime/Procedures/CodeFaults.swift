@@ -17,6 +17,7 @@ struct CodeFaults: ActorProcedure {
     func lost(_ loss: ThreadLoss, isTurn: Bool) {
         let reason = "\(actor.describe(isTurn: isTurn)) \(loss.description)"
         shard.logger.critical("\(reason)")
+        actor.replayCheck?.finish(reason)
         if isTurn {
             parts.database.connection.close()
             parts.traces.turnTrapped()

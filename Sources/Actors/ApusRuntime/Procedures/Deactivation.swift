@@ -193,6 +193,7 @@ struct Deactivation: ActorProcedure {
         actor.lifecycle.leave(actor.isParked ? .release : nil)
         partition.actors.stalled.remove(actor.id)
         partition.actors.unreadable[actor.id] = nil
+        partition.actors.undeliverable[actor.id] = nil
         parts.stop(with: .destroyed(address), actor)
         actor.whenCommitted {
             actor.slot.queue.failSenders(.destroyed(address))

@@ -4,87 +4,127 @@ import ApusStorage
 import Logging
 import Synchronization
 
-/// Checks that a program can replay a saved run. It replays the history on a temporary host up to the first
-/// unrecorded operation. No step, message or turn is executed, and nothing is stored.
-package enum ReplayChecker {
-    /// The time limit for replaying one run.
-    private static let timeout = Duration.seconds(10)
+/// Checks stored actors against a program, one at a time.
+///
+/// Each actor is activated on a host that discards all records, so the check uses the production code for
+/// decoding, migrations and replay. The replay ends at the first unrecorded operation, and no step, action or
+/// message is executed.
+package final class ReplayChecker {
+    /// The time limit for one actor without a database.
+    private static let timeout: Duration = .seconds(10)
+    private static let migrationTimeout: Duration = .seconds(600)
 
-    /// - Returns: why the run would stall or fail; nil if the code is compatible with its history.
+    private let kinds: [any ActorKindDefinition]
+    private let store: ReplayCheckStore
+    private let findings: ReplayFindings = ReplayFindings()
+    private let host: ActorHost
+    private let watchdog: Task<Void, any Error>
+
+    package init(_ kinds: [any ActorKindDefinition], cluster: ClusterID) throws {
+        self.kinds = kinds
+        store = try ReplayCheckStore(cluster: cluster)
+        var settings = HostSettings(shards: 1, idleOverride: .seconds(3_600))
+        settings.replayCheck = findings
+        let logger = Logger(label: "apus") { _ in SwiftLogNoOpLogHandler() }
+        host = ActorHost(kinds: kinds, store: store, settings: settings, logger: logger) { _ in }
+        watchdog = Task { [findings] in
+            while true {
+                try await Task.sleep(for: .seconds(1))
+                findings.finishIfOverdue()
+            }
+        }
+    }
+
+    deinit {
+        watchdog.cancel()
+        host.abandon()
+        store.close()
+    }
+
+    /// - Returns: the incompatibilities of a saved actor; nil if there are none.
     package static func mismatch(
         of run: SavedRun, for kinds: [any ActorKindDefinition]
     ) async throws -> String? {
-        guard kinds.contains(where: { $0.name == run.kind }) else {
-            return "the program has no kind \"\(run.kind)\""
+        let found = try await ReplayChecker(kinds, cluster: run.clusterID).problems(of: run)
+        return found.isEmpty ? nil : found.joined(separator: "; ")
+    }
+
+    package func problems(of run: SavedRun) async throws -> [String] {
+        let items = try run.items
+        return try await problems(of: run.actor) { space, first, last in
+            (items[space] ?? []).filter {
+                !$0.id.lexicographicallyPrecedes(first) && last?.lexicographicallyPrecedes($0.id) != true
+            }
         }
-        let store = try ReplayCheckStore(run)
-        let (answers, answer) = AsyncStream<String?>.makeStream(bufferingPolicy: .bufferingOldest(1))
-        var settings = HostSettings(shards: 1, idleOverride: .seconds(3_600))
-        settings.replayCheck = { answer.yield($0) }
-        var logger = Logger(label: "apus")
-        logger.logLevel = .critical
-        let host = ActorHost(kinds: kinds, store: store, settings: settings, logger: logger) { _ in }
-        defer { host.abandon() }
-        let watch = Task {
-            try await Task.sleep(for: timeout)
-            answer.yield("the replay did not finish within \(timeout)")
+    }
+
+    func problems(of stored: StoredActor, items: @escaping ReplayCheckStore.Items) async throws -> [String] {
+        let name = stored.address.kind.name
+        guard let kind = kinds.first(where: { $0.name == name }) else { return [Self.missing(kind: name)] }
+        let actor = try stored.readyToWake
+        let timeout = kind.migrations.isEmpty ? Self.timeout : Self.migrationTimeout
+        return await withCheckedContinuation { continuation in
+            let epoch = findings.begin(within: timeout, continuation)
+            store.serve(actor, items, in: epoch)
         }
-        defer { watch.cancel() }
-        for await mismatch in answers { return mismatch }
-        return nil
+    }
+
+    package static func missing(kind: String) -> String {
+        """
+        the program has no kind "\(kind)"; if you renamed it, add `.kind("…", formerly: "\(kind)")` to its \
+        `formerNames`
+        """
     }
 }
 
-/// A read-only store that contains one actor and discards all records.
-private final class ReplayCheckStore: HostStore {
-    let identity: StoreIdentity
-    private let actor: StoredActor
-    private let history: [StoredItem]
+/// Collects the problems of the actor that is being checked. Each actor has its own epoch, which identifies
+/// late reports about earlier actors.
+package final class ReplayFindings: Sendable {
+    private struct Check {
+        var epoch: Epoch = Epoch(rawValue: 0)
+        var deadline: ContinuousClock.Instant = .now
+        var problems: [String] = []
+        var continuation: CheckedContinuation<[String], Never>?
+    }
 
-    init(_ run: SavedRun) throws {
-        actor = try run.actor
-        history = try run.items
-        guard let ring = HashRing(partitionCount: 1, seed: (0, 0)), run.cluster.count == 2 else {
-            throw StoreError.damaged(what: "a saved run", detail: "the cluster ID is missing")
+    /// Reports the problems of one actor.
+    struct Reporter: Sendable {
+        let findings: ReplayFindings
+        let epoch: Epoch
+
+        func add(_ problem: String) {
+            findings.check.withLock {
+                if $0.epoch == epoch, !$0.problems.contains(problem) { $0.problems.append(problem) }
+            }
         }
-        identity = StoreIdentity(
-            cluster: ClusterID(high: run.cluster[0], low: run.cluster[1]), node: NodeID(rawValue: 1),
-            store: StoreID(high: 0, low: 0), incarnation: Incarnation(rawValue: 1), ring: ring)
+
+        /// Ends the check of the actor.
+        func finish(_ problem: String?) {
+            problem.map(add)
+            findings.check.withLock { check in
+                if check.epoch == epoch { check.continuation.take()?.resume(returning: check.problems) }
+            }
+        }
     }
 
-    var backlogBytes: Int { 0 }
-    var startsEmptyLogs: Bool { false }
+    private let check: Mutex<Check> = Mutex(Check())
 
-    func start(
-        onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
-        onFailure: @escaping @Sendable (StoreError) -> Void
-    ) {
-        let (partition, epoch) = (PartitionID(0), Epoch(rawValue: 1))
-        onEvents([.lead(partition, epoch, after: .empty), .serve(partition, epoch)])
+    fileprivate func begin(within timeout: Duration, _ done: CheckedContinuation<[String], Never>) -> Epoch {
+        check.withLock {
+            $0 = Check(
+                epoch: Epoch(rawValue: $0.epoch.rawValue + 1), deadline: .now + timeout, continuation: done)
+            return $0.epoch
+        }
     }
 
-    func append(_ records: [SealedRecord]) {}
-    func requestApply(_ partitions: [PartitionID]) {}
-    func setOnApplied(_ handler: @escaping @Sendable ([DurableMark]) -> Void) {}
-    func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) { reply(true) }
-    func appliedPosition(of partition: PartitionID) -> LogPosition { .zero }
-    func close() {}
-
-    func actor(at address: ActorAddress, in partition: PartitionID) -> StoredActor? {
-        address == actor.address ? actor : nil
+    fileprivate func finishIfOverdue() {
+        guard let epoch = check.withLock({ $0.deadline < .now ? $0.epoch : nil }) else { return }
+        Reporter(findings: self, epoch: epoch).finish("the replay did not finish in time")
     }
+}
 
-    func actor(_ id: ActorID, in partition: PartitionID) -> StoredActor? { id == actor.id ? actor : nil }
-
-    func items(of actor: ActorID, in partition: PartitionID, space: ItemSpace) -> [StoredItem] {
-        actor == self.actor.id && space == .history ? history : []
+extension LiveActor {
+    var replayCheck: ReplayFindings.Reporter? {
+        shard.settings.replayCheck.map { ReplayFindings.Reporter(findings: $0, epoch: partition.epoch) }
     }
-
-    func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
-        [(actor.id, 0)]
-    }
-
-    func actors(
-        in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
-    ) -> [StoredActor] { [actor] }
 }

@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusStorage
 import ApusWorkflowCore
@@ -16,6 +17,9 @@ package struct SavedRun: Codable, Sendable {
     /// The encoded `RunRecord`.
     var run: Data?
     var history: [Data]
+    /// The encoded messages and schedules. Files from earlier releases have neither.
+    var messages: [Data]?
+    var schedules: [Data]?
 
     init(_ actor: StoredActor, _ history: [HistoryEntry], _ cluster: ClusterID) {
         kind = actor.address.kind.name
@@ -27,6 +31,23 @@ package struct SavedRun: Codable, Sendable {
         input = actor.input.map { Data($0) }
         run = actor.run.map { Data($0) }
         self.history = history.map { Data($0.encoded()) }
+    }
+
+    /// Returns the run with the actor's pending work.
+    func adding(_ messages: [[UInt8]], _ table: ScheduleTable) -> SavedRun {
+        var run = self
+        run.messages = messages.map { Data($0) }
+        run.schedules = table.schedules.values.sorted { $0.name < $1.name }.map { Data($0.encoded()) }
+        return run
+    }
+
+    package var clusterID: ClusterID {
+        get throws {
+            guard cluster.count == 2 else {
+                throw StoreError.damaged(what: "a saved run", detail: "the cluster ID is missing")
+            }
+            return ClusterID(high: cluster[0], low: cluster[1])
+        }
     }
 
     /// Reads one line of a file of runs.
@@ -55,26 +76,27 @@ package struct SavedRun: Codable, Sendable {
         }
     }
 
-    /// The actor, made ready to wake immediately: any parking, pause or stall is cleared.
     var actor: StoredActor {
         get throws {
-            var record = try record
-            (record.parking, record.crashWakes) = (nil, 0)
-            if record.status.isSuspended { record.status = .running }
-            return StoredActor(
+            StoredActor(
                 id: ActorID(rawValue: id), address: try address, createdAt: createdAt,
-                state: state.map { Array($0) }, run: record.encoded(), input: input.map { Array($0) },
-                wakeAt: WakeTime.atOnce.stored)
+                state: state.map { Array($0) }, run: try record.encoded(), input: input.map { Array($0) },
+                wakeAt: nil)
         }
     }
 
-    var items: [StoredItem] {
+    var items: [ItemSpace: [StoredItem]] {
         get throws {
-            try history.map { entry in
+            let entries: [StoredItem] = try history.map { entry in
                 let body = Array(entry)
                 return StoredItem(
                     id: TurnOperation.itemID(try HistoryEntry.decode(body).sequence), body: body)
             }
+            // The readers of these spaces take names and numbers from the bodies.
+            let item = { (body: Data) in StoredItem(id: [0], body: Array(body)) }
+            return [
+                .history: entries, .message: messages?.map(item) ?? [], .schedule: schedules?.map(item) ?? [],
+            ]
         }
     }
 }

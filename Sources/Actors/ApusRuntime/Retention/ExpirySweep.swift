@@ -85,7 +85,7 @@ final class ExpirySweep {
     /// When a hibernated actor expires unless it is used again; nil if it does not.
     func expiry(of actor: StoredActor, exactUntil horizon: UInt64 = .max) throws -> UInt64? {
         // A run whose step is queued looks like one that waits for a message, but is not idle.
-        guard partition.actors.unreadable[actor.id] == nil, partition.claims[actor.id].isEmpty else {
+        guard partition.actors.problem(of: actor.id) == nil, partition.claims[actor.id].isEmpty else {
             return nil
         }
         return try rules?[actor.address.kind.name]?.expiry(of: actor, exactUntil: horizon)

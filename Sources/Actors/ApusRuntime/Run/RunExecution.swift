@@ -138,7 +138,7 @@ struct RunExecution {
     // MARK: Ending
 
     private func codeReturned(_ result: Result<[UInt8], any Error>) {
-        if let report = host.settings.replayCheck { return report(incompatibility(of: result)) }
+        if let check = host.replayCheck { return check.finish(incompatibility(of: result)) }
         guard !run.state.core.isClosed else { return }
         if let failure = run.state.core.unwinding { return unwind(because: failure) }
         switch result {
@@ -266,7 +266,7 @@ struct RunExecution {
     /// Stalls the run until compatible code is deployed (W7).
     /// - Parameter isQuarantined: the run crashes processes (W13), so only a request wakes its actor.
     func stall(_ reason: String, cause: (any Error)? = nil, isQuarantined: Bool = false) {
-        host.settings.replayCheck?(reason)
+        host.replayCheck?.finish(reason)
         if host.isCodeUnchanged {
             host.settings.replayAudit?("the run of \(host.address) stalled: \(reason)")
         }

@@ -12,6 +12,7 @@ import Logging
 protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     var options: ActorOptions { get }
     var executor: ShardExecutor { get }
+    var replayCheck: ReplayFindings.Reporter? { get }
     var queues: QueuePart { get }
     var streams: StreamPart { get }
     /// The claims of the partition; nil if nothing limits the steps.

@@ -19,7 +19,10 @@ struct RunMessages {
         let (node, recorded) = try run.visit(request.name, .next, in: request.scope)
         var deadline = request.within.map { (run.now + $0).rawValue }
         if case .next(let recordedDeadline, let taken) = recorded {
-            if let taken {
+            if var taken {
+                for index in taken.indices {
+                    taken[index].queue = run.host.kind.names.queue(taken[index].queue)
+                }
                 if taken.isEmpty, request.within == nil { throw run.waits.stallForMissingTimeout(at: node) }
                 run.traces.didTake(taken, in: request.scope)
                 return call.resume(.success((node, taken)))

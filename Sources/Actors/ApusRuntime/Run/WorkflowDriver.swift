@@ -21,6 +21,7 @@ final class WorkflowDriver: RunDriver {
     }
 
     var address: ActorAddress { run.host.address }
+    var deployCheck: (@Sendable (String) -> Void)? { run.host.replayCheck?.add }
     private var scopes: ScopeRunner { ScopeRunner(run: run) }
 
     func historyTime(in branch: Node) -> Timestamp {

@@ -64,7 +64,7 @@ extension OwnedPartition {
         var entries: [IndexEntry] = []
         for slot in actors.allSlots {
             guard let actor = slot.actor, !actor.run.status.hasEnded, actor.id != .partition,
-                actors.unreadable[actor.id] == nil, kinds.isEmpty || kinds.contains(actor.address.kind.name)
+                actors.problem(of: actor.id) == nil, kinds.isEmpty || kinds.contains(actor.address.kind.name)
             else { continue }
             if actor.lifecycle.isActive, !actor.isParked { actor.run.describe() }
             let current = RunFacts(actor.run.record, parking: actor.parking)
@@ -75,7 +75,8 @@ extension OwnedPartition {
                     id: actor.id, address: actor.address, createdAt: actor.createdAt, run: current,
                     attributes: compiled.usesAttributes ? actor.parts.attributes.record : nil))
         }
-        return entries + actors.unreadable.compactMap { entry(ofUnreadable: $0, $1) }
+        let problems = actors.undeliverable.merging(actors.unreadable) { $1 }
+        return entries + problems.compactMap { entry(ofUnreadable: $0, $1) }
     }
 
     /// An actor whose data this program cannot read is parked only in memory.

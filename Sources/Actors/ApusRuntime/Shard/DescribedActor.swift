@@ -54,7 +54,7 @@ enum DescribedActor {
             document = ActorDocument(actor)
         case .stored(let actor, let partition):
             document = try ActorDocument(
-                actor, in: partition.id, store, parking: partition.actors.unreadable[id])
+                actor, in: partition.id, store, parking: partition.actors.problem(of: id))
             document.add(try mailbox(), try UndeliveredMessages(storedItems(.undelivered)))
             document.expiresAt = try partition.sweeper.expiry.expiry(of: actor)?.instant
         }
@@ -69,11 +69,16 @@ enum DescribedActor {
                 id: actor.id, address: actor.address, createdAt: actor.createdAt,
                 state: actor.instance.encodedState, run: actor.run.record.encoded(), input: actor.input,
                 wakeAt: nil)
+            let mailbox = actor.parts.queues.mailbox
+            let messages = mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
             return SavedRun(stored, actor.run.entriesIfInterrupted, shard.store.identity.cluster)
+                .adding(messages.map { $0.encoded() }, actor.parts.schedules.table)
         case .stored(let actor, let partition):
             let lineage = try actor.runRecord()?.lineage ?? RunLineage()
             let entries = try shard.store.history(of: actor.id, in: partition.id, lineage)
+            let messages = try shard.store.items(of: actor.id, in: partition.id, space: .message)
             return SavedRun(actor, entries, shard.store.identity.cluster)
+                .adding(messages.map(\.body), try shard.store.schedules(of: actor.id, in: partition.id))
         }
     }
 

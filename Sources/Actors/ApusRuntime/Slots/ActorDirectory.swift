@@ -29,6 +29,11 @@ final class ActorDirectory {
     var stalled: Set<ActorID> = []
     /// Actors whose stored state or database the code of this process cannot read.
     var unreadable: [ActorID: Parking] = [:]
+    /// Actors with a schedule or a message that the code of this process cannot receive.
+    var undeliverable: [ActorID: Parking] = [:]
+
+    /// The status that this process reports for an actor instead of the stored status.
+    func problem(of id: ActorID) -> Parking? { unreadable[id] ?? undeliverable[id] }
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
@@ -114,6 +119,7 @@ final class ActorDirectory {
         occupySlot(with: actor)
         register(actor)
         do { try actor.activation.load(stored) } catch {
+            actor.replayCheck?.finish("the actor cannot be loaded: \(error)")
             discard(actor)
             throw error
         }

@@ -14,6 +14,15 @@ package struct Parking: Hashable, Sendable {
     package var reason: String
     /// Microseconds since 1970.
     package var since: UInt64
+    /// Whether only a schedule or a message waits for other code. Such a value is never stored.
+    package private(set) var isStall: Bool = false
+
+    package var statusName: String { isStall ? "stalled" : cause == .quarantined ? "quarantined" : "parked" }
+
+    package init(undeliverableWork reason: String, since: UInt64) {
+        self.init(cause: .byHand, reason: reason, since: since)
+        isStall = true
+    }
 
     package init(cause: Cause, reason: String, since: UInt64) {
         self.cause = cause

@@ -20,10 +20,10 @@ package struct RunFacts: Hashable, Sendable {
 
     /// The facts of a parked actor, whatever its run was doing.
     package init(_ parking: Parking) {
-        let isQuarantined = parking.cause == .quarantined
-        self.init(status: isQuarantined ? "quarantined" : "parked", since: parking.since)
-        error =
-            FailureRecord(type: isQuarantined ? "Quarantined" : "Parked", message: parking.reason).abridged
+        self.init(status: parking.statusName, since: parking.since)
+        let type =
+            parking.isStall ? "Undeliverable" : parking.cause == .quarantined ? "Quarantined" : "Parked"
+        error = FailureRecord(type: type, message: parking.reason).abridged
     }
 
     /// - Parameter parking: replaces the parking in the record.

@@ -46,7 +46,8 @@ final class BackupRun: Sendable {
         nodes = try await node.members()
     }
 
-    func run() async throws -> Outcome {
+    /// - Parameter isTemporary: whether the copy is discarded, so that nodes must not count it as a backup.
+    func run(isTemporary: Bool = false) async throws -> Outcome {
         try await folder.store.create()
         // Access the store first, so that a wrong bucket or key fails before any node pauses its messages.
         let existing = try await folder.store.list(PartitionArchive.directory)
@@ -60,7 +61,7 @@ final class BackupRun: Sendable {
             }
             defer { reminder.cancel() }
             let outcome = try await copy(cut, existing: existing)
-            await end("done")
+            await end(isTemporary ? "end" : "done")
             return outcome
         } catch {
             await end()

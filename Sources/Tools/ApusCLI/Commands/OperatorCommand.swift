@@ -23,7 +23,7 @@ package struct OperatorCommand: AsyncParsableCommand {
             SchedulesCommand.self,
             QueuesCommand.self, LimitsCommand.self, SQLCommand.self,
             TypesCommand.self, ClusterCommand.self, TokensCommand.self, AuditCommand.self,
-            BackupCommand.self, DoctorCommand.self,
+            BackupCommand.self, VerifyCommand.self, DoctorCommand.self,
         ])
 
     package init() {}

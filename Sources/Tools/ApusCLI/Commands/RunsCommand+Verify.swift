@@ -29,10 +29,12 @@ extension RunsCommand {
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Replay unfinished runs with a new program and list those that would stall.",
+            abstract:
+                "Check the runs, states, messages and schedules of selected actors against a new program.",
             discussion: """
                 The replay has no side effects: it runs no steps or turns and sends no messages. The \
-                command exits with status 1 if any run is incompatible.
+                command exits with status 1 if any actor is incompatible. `apus verify` is faster for many \
+                actors, and also checks their databases.
                 """)
 
         @OptionGroup var common: CommonOptions
@@ -49,8 +51,8 @@ extension RunsCommand {
             let file = folder.appendingPathComponent("apus-runs-\(UUID().uuidString)").path
             defer { try? FileManager.default.removeItem(atPath: file) }
             var count = 0
-            try await common.perform { node in count = try await runs.save(to: file, node) }
-            guard count > 0 else { return Console.print("no unfinished runs match") }
+            try await common.perform { node in count = try await runs.save(to: file, node, statuses: []) }
+            guard count > 0 else { return Console.print("no actors match") }
             let program = Process()
             let output = Pipe()
             program.standardOutput = output
@@ -79,7 +81,7 @@ struct OpenRuns: ParsableArguments {
     static let open = ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
 
     /// Saves the runs to a file, one per line, and returns their number.
-    func save(to path: String, _ node: NodeConnection) async throws -> Int {
+    func save(to path: String, _ node: NodeConnection, statuses: [String] = Self.open) async throws -> Int {
         let file: FileHandle
         do {
             try Data().write(to: URL(filePath: path))
@@ -87,7 +89,7 @@ struct OpenRuns: ParsableArguments {
         } catch { throw OperatorFailure.ended("cannot write \(path): \(error.localizedDescription)") }
         defer { try? file.close() }
         var count = 0
-        try await node.forEachActor(selection.filter, usual: Self.open) { address, _ in
+        try await node.forEachActor(selection.filter, usual: statuses) { address, _ in
             let run = try await node.perform(.read(ReadSavedRun()), on: address)
             try file.write(contentsOf: run + [UInt8(ascii: "\n")])
             count += 1

@@ -209,3 +209,7 @@ extension FakeRunHost {
         base.notifyWaiters(of: message, result)
     }
 }
+
+extension FakeRunHost {
+    var replayCheck: ReplayFindings.Reporter? { nil }
+}

@@ -1,0 +1,75 @@
+/// Pairs the elements of a JSON array before and after a turn. JSON has no object identity, so the rules
+/// compare contents, from the strongest evidence to the weakest.
+struct ElementMatching {
+    /// The old index of each new element; nil for an inserted element.
+    private(set) var sources: [Int?]
+    private var unmatchedOld: Set<Int>
+
+    init(from old: [[UInt8]], to new: [[UInt8]]) {
+        sources = Array(repeating: nil, count: new.count)
+        unmatchedOld = Set(old.indices)
+        if old.count == new.count {
+            for index in new.indices where old[index] == new[index] { pair(index, index) }
+        }
+        pairEqual({ old[$0] }, { new[$0] })
+        guard !unmatchedOld.isEmpty, sources.contains(nil) else { return }
+
+        let (before, after) = (old.map(JSONContainer.init), new.map(JSONContainer.init))
+        pairEqual({ before[$0]?["id"] }, { after[$0]?["id"] })
+        // An element whose identifier is gone was removed, however similar another element is.
+        unmatchedOld = unmatchedOld.filter { before[$0]?["id"] == nil }
+        let names = Set(before.flatMap { $0?.names ?? [] }).intersection(after.flatMap { $0?.names ?? [] })
+            .sorted()
+        // The encoding of a new release may differ only by its added properties.
+        let shared = { (element: JSONContainer?) -> [UInt8]? in
+            element?.names == nil ? nil : names.flatMap { (element?[$0] ?? []) + [0] }
+        }
+        pairEqual({ shared(before[$0]) }, { shared(after[$0]) })
+        pairBySimilarity(before, after)
+        pairByPosition()
+    }
+
+    private mutating func pair(_ old: Int, _ new: Int) {
+        if sources[new] == nil, unmatchedOld.remove(old) != nil { sources[new] = old }
+    }
+
+    /// Pairs unmatched elements that have equal keys, in order.
+    private mutating func pairEqual(_ oldKey: (Int) -> [UInt8]?, _ newKey: (Int) -> [UInt8]?) {
+        var candidates = Dictionary(grouping: unmatchedOld.sorted(by: >), by: oldKey)
+        for index in sources.indices where sources[index] == nil {
+            if let key = newKey(index), let old = candidates[key]?.popLast() { pair(old, index) }
+        }
+    }
+
+    /// Pairs the elements that share the most members which no other element has, such as a name.
+    private mutating func pairBySimilarity(_ before: [JSONContainer?], _ after: [JSONContainer?]) {
+        func owners(_ elements: [JSONContainer?]) -> [[UInt8]: [Int]] {
+            var owners: [[UInt8]: [Int]] = [:]
+            for case (let index, let element?) in elements.enumerated() {
+                for (name, value) in zip(element.names ?? [], element.values) {
+                    owners[value + [0] + name.utf8, default: []].append(index)
+                }
+            }
+            return owners.filter { $0.value.count == 1 }
+        }
+        guard !unmatchedOld.isEmpty else { return }
+        let newOwners = owners(after)
+        var scores: [[Int]: Int] = [:]
+        for (member, old) in owners(before) {
+            // Strings identify an element better than counters and flags do.
+            let weight = member.first == UInt8(ascii: "\"") ? 3 : 1
+            if let new = newOwners[member] { scores[old + new, default: 0] += weight }
+        }
+        let ranked = scores.map { [-$1, abs($0[0] - $0[1])] + $0 }.sorted { $0.lexicographicallyPrecedes($1) }
+        for entry in ranked { pair(entry[2], entry[3]) }
+    }
+
+    /// Treats an element as edited if it follows the same predecessor as an unmatched old element.
+    private mutating func pairByPosition() {
+        var next = 0
+        for index in sources.indices {
+            pair(next, index)
+            if let source = sources[index] { next = source + 1 }
+        }
+    }
+}

@@ -1,0 +1,35 @@
+/// The former name of a kind or a schedule.
+///
+/// ```swift
+/// let formerNames: [FormerName] = [
+///     .kind("issue", formerly: "ticket"), .schedule("digest", formerly: "report"),
+/// ]
+/// ```
+///
+/// Data stays stored under the former name, so that old and new code can share it during a rolling deploy and
+/// after a rollback. Keep the declaration for as long as that data exists.
+public struct FormerName: Sendable {
+    let isKind: Bool
+    let current: String
+    let former: String
+
+    /// Declares that the registry property `name` had another name.
+    public static func kind(_ name: String, formerly: String) -> FormerName {
+        FormerName(isKind: true, current: name, former: formerly)
+    }
+
+    /// Declares that the schedule `name` had another name.
+    public static func schedule(_ name: String, formerly: String) -> FormerName {
+        FormerName(isKind: false, current: name, former: formerly)
+    }
+}
+
+extension DurableActor {
+    /// By default, nothing is renamed.
+    public var formerNames: [FormerName] { [] }
+
+    /// Returns the name under which the kind of a registry property is stored.
+    func storedKindName(for label: String) -> String {
+        formerNames.first { $0.isKind && $0.current == label }?.former ?? label
+    }
+}

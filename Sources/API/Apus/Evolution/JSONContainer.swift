@@ -1,0 +1,65 @@
+import ApusProtocol
+
+/// One level of a JSON object or array. Its values stay encoded, so numbers and dates keep their exact text.
+struct JSONContainer {
+    /// The member names; nil for an array.
+    private(set) var names: [String]?
+    var values: [[UInt8]]
+
+    /// Returns nil for a scalar.
+    init?(_ json: [UInt8]) {
+        switch json.first {
+        case UInt8(ascii: "{"):
+            let members = JSONSlice.orderedMembers(of: json.span)
+            names = members.map(\.name)
+            values = members.map { Array(json[$0.value.place]) }
+        case UInt8(ascii: "["):
+            guard let places = try? JSONScanner.elements(json.span, in: json.indices) else { return nil }
+            values = places.map { Array(json[$0]) }
+        default: return nil
+        }
+    }
+
+    /// A member of an object. Assigning to an array has no effect.
+    subscript(name: String) -> [UInt8]? {
+        get { names?.firstIndex(of: name).map { values[$0] } }
+        set {
+            if let index = names?.firstIndex(of: name) {
+                names?.remove(at: index)
+                values.remove(at: index)
+            }
+            guard let newValue, let index = names?.prefix(while: { $0 < name }).count else { return }
+            names?.insert(name, at: index)
+            values.insert(newValue, at: index)
+        }
+    }
+
+    var json: [UInt8] {
+        var bytes: [UInt8] = [UInt8(ascii: names == nil ? "[" : "{")]
+        for (index, value) in values.enumerated() {
+            if index > 0 { bytes.append(UInt8(ascii: ",")) }
+            if let name = names?[index] {
+                JSONWriter.append(string: name, to: &bytes)
+                bytes.append(UInt8(ascii: ":"))
+            }
+            bytes += value
+        }
+        bytes.append(UInt8(ascii: names == nil ? "]" : "}"))
+        return bytes
+    }
+
+    /// Returns the JSON after applying `change` to each container at a `PropertyChange` path.
+    static func editing(
+        _ json: [UInt8], at path: ArraySlice<String>, _ change: (inout JSONContainer) -> Void
+    ) -> [UInt8] {
+        guard var container = JSONContainer(json) else { return json }
+        guard let first = path.first else {
+            change(&container)
+            return container.json
+        }
+        for index in container.values.indices where first == "*" || container.names?[index] == first {
+            container.values[index] = editing(container.values[index], at: path.dropFirst(), change)
+        }
+        return container.json
+    }
+}

@@ -1,0 +1,40 @@
+/// A renamed or removed property of an actor's state.
+///
+/// ```swift
+/// struct State: DurableState {
+///     static let propertyChanges: [PropertyChange] = [
+///         .renamed("subject", formerly: "title"), .removed("items.*.note"),
+///     ]
+///
+///     var subject = ""
+///     var items: [Item] = []
+/// }
+/// ```
+///
+/// A path consists of current property names, separated by periods. `*` matches every element of an array or
+/// a set, and every value of a dictionary.
+public struct PropertyChange: Sendable {
+    package let path: [String]
+    /// The stored name; nil for a removal.
+    package let formerName: String?
+
+    /// Declares that the property at `path` had another name.
+    ///
+    /// The value stays stored under the former name, so that the previous release can still use it.
+    public static func renamed(_ path: String, formerly: String) -> PropertyChange {
+        PropertyChange(path: components(of: path), formerName: formerly)
+    }
+
+    /// Erases the stored values of a property that the state no longer has.
+    public static func removed(_ path: String) -> PropertyChange {
+        PropertyChange(path: components(of: path), formerName: nil)
+    }
+
+    private static func components(of path: String) -> [String] {
+        path.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
+    }
+
+    package func matches(_ other: [String]) -> Bool {
+        path.elementsEqual(other) { $0 == "*" || $0 == $1 }
+    }
+}

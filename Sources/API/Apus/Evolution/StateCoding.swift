@@ -1,0 +1,213 @@
+import ApusProtocol
+import Synchronization
+
+/// Converts between a state type and its stored JSON, which also contains former property names, unread
+/// values and the number of applied migrations.
+package final class StateCoding: Sendable {
+    /// A decoded state.
+    struct Loaded<State> {
+        var state: State
+        /// The type's own encoding of `state`; empty if it cannot be encoded.
+        var plain: [UInt8]
+        var collections: EncodedCollections?
+        var unread: UnreadValues?
+    }
+
+    /// The start of a state that has applied migrations. Their number follows.
+    private static let versionPrefix: [UInt8] = Array("{\"\(versionName)\":".utf8)
+    private static let versionName: String = "$apusVersion"
+    private static let reportedPathsMax: Int = 100
+
+    package let type: any DurableState.Type
+    package let migrations: [StateMigration]
+    /// Ordered so that an object is renamed before its members.
+    package let renames: [PropertyChange]
+    package let removals: [PropertyChange]
+    private let reportedPaths: Mutex<Set<String>> = Mutex([])
+
+    package init(_ type: any DurableState.Type) {
+        self.type = type
+        migrations = type.stateMigrations
+        let changes = type.propertyChanges
+        renames = changes.filter { $0.formerName != nil }.sorted { $0.path.count < $1.path.count }
+        removals = changes.filter { $0.formerName == nil }
+    }
+
+    /// Whether the stored form equals the type's own encoding, apart from unread values.
+    var isPlain: Bool { migrations.isEmpty && renames.isEmpty }
+
+    /// Throws if the declarations are inconsistent.
+    func check(kind: String) throws {
+        let expected: [any DurableState.Type] = migrations.dropFirst().map { $0.source } + [type]
+        for (migration, next) in zip(migrations, expected) where migration.target != next {
+            throw EvolutionError(
+                """
+                \(kind): the state migration from \(migration.source) must return \(next), not \
+                \(migration.target)
+                """)
+        }
+        for change in renames + removals
+        where change.path.contains("") || change.path.last == "*" || change.formerName?.contains(".") == true
+        {
+            throw EvolutionError(
+                """
+                \(kind): the property change "\(change.path.joined(separator: "."))" is invalid; write a \
+                path such as "items.*.name", and a former name without a path
+                """)
+        }
+    }
+
+    // MARK: Reading
+
+    /// Decodes and migrates a stored state, for code that does not store it again.
+    func decode<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> State {
+        guard Self.version(of: stored) >= migrations.count else {
+            return try load(State.self, from: stored).state
+        }
+        return try PayloadCoding.decode(State.self, from: withCurrentNames(stored))
+    }
+
+    /// Converts the state in an actor's description to the type's own encoding.
+    package static func updating<State: DurableState>(
+        _: State.Type, in description: [UInt8]
+    ) throws -> [UInt8] {
+        let coding = StateCoding(State.self)
+        guard !coding.isPlain, var document = JSONContainer(description), let stored = document["state"]
+        else {
+            return description
+        }
+        document["state"] = try PayloadCoding.encode(coding.decode(State.self, from: stored))
+        return document.json
+    }
+
+    /// Decodes and migrates a stored state, and finds the values that it does not read.
+    func load<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> Loaded<State> {
+        let version = Self.version(of: stored)
+        guard version != migrations.count else { return try read(State.self, from: stored, removals) }
+        guard version < migrations.count else {
+            throw EvolutionError(
+                """
+                the state has \(version) migrations applied, but this code declares only \
+                \(migrations.count); deploy the newer release
+                """)
+        }
+        func readSource<Source: DurableState>(_: Source.Type) throws -> (any DurableState, UnreadValues?) {
+            let coding = StateCoding(Source.self)
+            let loaded = try coding.read(Source.self, from: stored, coding.removals + removals)
+            return (loaded.state, loaded.unread)
+        }
+        let source = migrations[version].source
+        let (old, unread) = try readSource(source)
+        guard let state = try migrations[version...].reduce(old, { try $1.convert($0) }) as? State else {
+            throw EvolutionError("the last state migration must return \(State.self)")
+        }
+        let plain = try PayloadCoding.encode(state)
+        let kept = unread?.following(plain)
+        if let lost = Set(unread?.paths ?? []).subtracting(kept?.paths ?? []).min() {
+            throw EvolutionError(
+                """
+                the state migration would erase "\(lost)"; add that property to \(source), or declare it as \
+                removed
+                """)
+        }
+        return Loaded(state: state, plain: plain, unread: kept)
+    }
+
+    private func read<State: DurableState>(
+        _: State.Type, from stored: [UInt8], _ removed: [PropertyChange]
+    ) throws -> Loaded<State> {
+        let json = withCurrentNames(stored)
+        var loaded = Loaded(state: try PayloadCoding.decode(State.self, from: json), plain: json)
+        loaded.collections = EncodedCollections()
+        do {
+            // Usually the type writes exactly the stored bytes, so nothing can be unread.
+            guard let plain = try PayloadCoding.encode(loaded.state, unless: json, &loaded.collections) else {
+                return loaded
+            }
+            loaded.plain = plain
+        } catch { (loaded.plain, loaded.collections) = ([], nil) }
+        guard Self.unorderedHash(of: loaded.plain) != Self.unorderedHash(of: json) else { return loaded }
+        var unread = try UnreadValues(in: json, PayloadCoding.trace(State.self, in: json), removed: removed)
+        if !loaded.plain.isEmpty { unread = unread.following(loaded.plain) }
+        if !unread.isEmpty { loaded.unread = unread }
+        return loaded
+    }
+
+    /// A hash that ignores the order of array elements, which differs each time that a set is decoded.
+    private static func unorderedHash(of json: [UInt8]) -> Int {
+        json.split { $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "[") || $0 == UInt8(ascii: "]") }
+            .reduce(0) { $0 &+ $1.hashValue }
+    }
+
+    private static func version(of stored: [UInt8]) -> Int {
+        guard stored.starts(with: versionPrefix) else { return 0 }
+        let digits = stored[versionPrefix.count...].prefix { 0x30...0x39 ~= $0 }
+        return Int(String(decoding: digits, as: UTF8.self)) ?? .max
+    }
+
+    // An undeclared rename leaves values under both names. Swapping the two members keeps the second value
+    // as an unread one.
+    private func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
+        var json = stored
+        if Self.version(of: stored) > 0 {
+            json = JSONContainer.editing(json, at: []) { $0[Self.versionName] = nil }
+        }
+        for rename in renames {
+            guard let name = rename.path.last, let former = rename.formerName else { continue }
+            json = JSONContainer.editing(json, at: rename.path.dropLast()) { object in
+                guard let value = object[former] else { return }
+                object[former] = object[name]
+                object[name] = value
+            }
+        }
+        return json
+    }
+
+    /// Whether a stored state has a pending migration or a removed property. Runs no user code.
+    package func isOutdated(_ stored: [UInt8]) -> Bool {
+        var isOutdated = !migrations.isEmpty && Self.version(of: stored) < migrations.count
+        guard !isOutdated, !removals.isEmpty else { return isOutdated }
+        let json = withCurrentNames(stored)
+        for removal in removals {
+            _ = JSONContainer.editing(json, at: removal.path.dropLast()) { object in
+                if let name = removal.path.last, object[name] != nil { isOutdated = true }
+            }
+        }
+        return isOutdated
+    }
+
+    // MARK: Writing
+
+    /// Returns the stored form of a state's JSON.
+    func stored(_ json: [UInt8]) throws -> [UInt8] {
+        var json = json
+        for rename in renames.reversed() {
+            guard let name = rename.path.last, let former = rename.formerName else { continue }
+            json = JSONContainer.editing(json, at: rename.path.dropLast()) { object in
+                let other = object[former]
+                object[former] = object[name] ?? other.map { _ in Payload.null.bytes }
+                object[name] = other
+            }
+        }
+        guard !migrations.isEmpty else { return json }
+        guard json.first == UInt8(ascii: "{") else {
+            throw EvolutionError("a state with migrations must be encoded as a JSON object")
+        }
+        return Self.versionPrefix + "\(migrations.count)\(json.count > 2 ? "," : "")".utf8 + json.dropFirst()
+    }
+
+    // MARK: Reporting
+
+    /// Returns true once for each unread path, so that the log mentions it once.
+    package func isFirstReport(of path: String) -> Bool {
+        reportedPaths.withLock { $0.count < Self.reportedPathsMax && $0.insert(path).inserted }
+    }
+
+    /// Explains how to resolve a stored property that the state does not read.
+    package static func remedy(forUnread path: String) -> String {
+        """
+        add `.renamed("…", formerly: "\(path.split(separator: ".").last ?? "")")` or `.removed("\(path)")` \
+        to `static let propertyChanges: [PropertyChange]` in State
+        """
+    }
+}

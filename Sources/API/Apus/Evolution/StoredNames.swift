@@ -1,0 +1,69 @@
+import ApusProtocol
+
+/// Maps the current names of a kind's renamed declarations to the former names, which the runtime uses.
+package struct StoredNames: Sendable {
+    /// The name of the kind's registry property.
+    package let label: String
+    package let actions: [String: String]
+    package let queues: [String: String]
+    package let schedules: [String: String]
+
+    init<Definition: DurableActor>(_ definition: Definition, label: String) {
+        self.label = label
+        actions = DeclarationTable<Definition.Actions>.shared.formerNames
+        queues = DeclarationTable<Definition.Queues>.shared.formerNames
+        let declared = definition.formerNames.filter { !$0.isKind }.map { ($0.current, $0.former) }
+        schedules = Dictionary(declared) { first, _ in first }
+    }
+
+    package func action(_ name: String) -> String { actions[name] ?? name }
+    package func queue(_ name: String) -> String { queues[name] ?? name }
+
+    /// Returns the operation with the stored name of its action or queue.
+    package func resolve(_ operation: ActorRequest.Operation) -> ActorRequest.Operation {
+        switch operation {
+        case .action(let name, let input): .action(action(name), input: input)
+        case .send(let name, let body, let options): .send(queue: queue(name), body: body, options: options)
+        case .request(let name, let body, let timeout, let options):
+            .request(queue: queue(name), body: body, timeoutMillis: timeout, options: options)
+        default: operation
+        }
+    }
+
+    /// Returns the request with current names, so that a former name cannot bypass `authorize`.
+    func current(_ request: AccessRequest) -> AccessRequest {
+        var request = request
+        switch request.operation {
+        case .action(let name): request.operation = .action(actions.currentName(of: name))
+        case .send(let name): request.operation = .send(queue: queues.currentName(of: name))
+        default: break
+        }
+        return request
+    }
+
+    /// Throws if a rename makes a name ambiguous.
+    static func check(_ renames: [String: String], among stored: [String], in place: String) throws {
+        for (current, former) in renames.sorted(by: <)
+        where stored.contains(current) || stored.count(where: { $0 == former }) > 1 {
+            throw EvolutionError(
+                """
+                \(place): "\(current)" was formerly "\(former)", so no other declaration can use either name
+                """)
+        }
+    }
+}
+
+extension [String: String] {
+    /// Returns the current name for a stored name, in a table of former names.
+    func currentName(of stored: String) -> String { first { $0.value == stored }?.key ?? stored }
+}
+
+extension KindDefinition {
+    func checkEvolution() throws {
+        let actions = DeclarationTable<Definition.Actions>.shared.members.map(\.name)
+        try StoredNames.check(names.actions, among: actions, in: "\(name).Actions")
+        let queues = DeclarationTable<Definition.Queues>.shared.members.map(\.name)
+        try StoredNames.check(names.queues, among: queues, in: "\(name).Queues")
+        try stateCoding.check(kind: name)
+    }
+}

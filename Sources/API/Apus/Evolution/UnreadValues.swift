@@ -1,0 +1,145 @@
+import ApusProtocol
+
+/// The members and elements that a type has requested from its decoder.
+final class DecodingTrace {
+    /// Keyed by member name or element index.
+    private(set) var children: [String: DecodingTrace] = [:]
+    var isDictionary: Bool = false
+    /// Whether a set has merged elements that were distinct in storage.
+    var hasMergedElements: Bool = false
+
+    @discardableResult
+    func read(_ key: String) -> DecodingTrace {
+        let child = children[key] ?? DecodingTrace()
+        children[key] = child
+        return child
+    }
+}
+
+/// The stored members of a JSON value that the current type does not read, at any depth.
+///
+/// Each member belongs to the object that contained it. It follows that object when a turn edits or moves the
+/// object, and is deleted with it.
+struct UnreadValues: Sendable {
+    /// The value without its unread members.
+    private var json: [UInt8]
+    private var members: [String: (path: [String], json: [UInt8])] = [:]
+    /// Keyed by the position in `json`.
+    private var children: [Int: UnreadValues] = [:]
+
+    var isEmpty: Bool { members.isEmpty && children.isEmpty }
+
+    /// The path of each unread member, in the notation of `PropertyChange`.
+    var paths: [String] {
+        members.values.map { $0.path.joined(separator: ".") } + children.values.flatMap(\.paths)
+    }
+
+    private init(json: [UInt8]) { self.json = json }
+
+    /// Collects the members of `stored` that are missing from the trace, unless they are declared as removed.
+    init(in stored: [UInt8], _ trace: DecodingTrace, removed: [PropertyChange], path: [String] = []) throws {
+        json = stored
+        guard var container = JSONContainer(stored) else { return }
+        for (name, value) in zip(container.names ?? [], container.values) where trace.children[name] == nil {
+            container[name] = nil
+            guard value != Payload.null.bytes, !removed.contains(where: { $0.matches(path + [name]) }) else {
+                continue
+            }
+            members[name] = (path + [name], value)
+        }
+        for (index, value) in container.values.enumerated() {
+            let name = container.names?[index]
+            guard let inner = trace.children[name ?? String(index)] else { continue }
+            let child = try UnreadValues(
+                in: value, inner, removed: removed, path: path + [trace.isDictionary ? "*" : name ?? "*"])
+            container.values[index] = child.json
+            if !child.isEmpty { children[index] = child }
+        }
+        if trace.hasMergedElements, let lost = paths.min() {
+            throw EvolutionError(
+                "elements of a set differ only in \"\(lost)\"; declare that property as renamed or removed")
+        }
+        json = container.json
+    }
+
+    /// The value with its unread members.
+    var merged: [UInt8] {
+        guard !isEmpty, var container = JSONContainer(json) else { return json }
+        for (index, child) in children { container.values[index] = child.merged }
+        for (name, member) in members { container[name] = member.json }
+        return container.json
+    }
+
+    // MARK: Following changes
+
+    /// The objects that may have moved to another collection or property, by content and by identifier.
+    private struct Moves {
+        var objects: [[UInt8]: UnreadValues] = [:]
+        /// False in the first pass, which only collects the objects.
+        var isPlacing: Bool = false
+
+        mutating func add(_ value: UnreadValues) {
+            guard !isPlacing, !value.isEmpty else { return }
+            objects[value.json] = value
+            if let identity = identity(of: JSONContainer(value.json)) { objects[identity] = value }
+            for (_, child) in value.children.sorted(by: { $0.key < $1.key }) { add(child) }
+        }
+    }
+
+    /// Includes the member names, because objects of different types can have the same identifier.
+    private static func identity(of object: JSONContainer?) -> [UInt8]? {
+        object?["id"].map { $0 + [0] + (object?.names ?? []).joined(separator: ",").utf8 }
+    }
+
+    /// Returns the unread members, attached to the corresponding objects of a changed value.
+    func following(_ new: [UInt8]) -> UnreadValues {
+        var moves = Moves()
+        let result = following(new, &moves)
+        guard !moves.objects.isEmpty else { return result }
+        moves.isPlacing = true
+        return following(new, &moves)
+    }
+
+    private func following(_ new: [UInt8], _ moves: inout Moves) -> UnreadValues {
+        guard new != json else { return self }
+        var result = UnreadValues(json: new)
+        guard !isEmpty || moves.isPlacing else { return result }
+        guard let after = JSONContainer(new) else {
+            moves.add(self)
+            return result
+        }
+        let before = JSONContainer(json)
+        if after.names != nil { result.members = members.filter { after[$0.key] == nil } }
+        var remaining = children
+        for (index, source) in Self.sources(of: after, in: before).enumerated() {
+            let value = after.values[index]
+            var old = source.map {
+                remaining.removeValue(forKey: $0) ?? UnreadValues(json: before?.values[$0] ?? [])
+            }
+            if old?.json != value, moves.isPlacing || old?.isEmpty == false {
+                let object = JSONContainer(value)
+                // Another identifier means that the object was replaced.
+                if let replaced = old, let id = JSONContainer(replaced.json)?["id"], id != object?["id"] {
+                    moves.add(replaced)
+                    old = nil
+                }
+                if old == nil, moves.isPlacing {
+                    old = moves.objects[value] ?? Self.identity(of: object).flatMap { moves.objects[$0] }
+                }
+            }
+            let child = (old ?? UnreadValues(json: [])).following(value, &moves)
+            if !child.isEmpty { result.children[index] = child }
+        }
+        for (_, child) in remaining.sorted(by: { $0.key < $1.key }) { moves.add(child) }
+        return result
+    }
+
+    /// Returns the former position of each value of a container.
+    private static func sources(of after: JSONContainer, in before: JSONContainer?) -> [Int?] {
+        guard let names = after.names else {
+            return ElementMatching(from: before?.values ?? [], to: after.values).sources
+        }
+        let positions = Dictionary(zip(before?.names ?? [], 0...)) { first, _ in first }
+        return names.map { positions[$0] }
+    }
+}

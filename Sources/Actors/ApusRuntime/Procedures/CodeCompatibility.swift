@@ -1,0 +1,114 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusWorkflowCore
+import Logging
+
+/// A stored invocation or message, which may have been written by other code.
+enum PendingWork {
+    case action(String, input: [UInt8])
+    case message(queue: String, body: [UInt8])
+
+    /// Returns nil for responses and built-in calls.
+    init?(_ message: ActorMessage) {
+        switch message.content {
+        case .send(let queue, let body, _): self = .message(queue: queue, body: body)
+        case .call(let action, let input):
+            guard action != ChildCall.action, !ActorRequest.Operation.isForRuns(action) else { return nil }
+            self =
+                OutgoingCall.queue(requestedBy: action).map { .message(queue: $0, body: input) }
+                ?? .action(action, input: input)
+        case .answer, .returned: return nil
+        }
+    }
+
+    /// Explains that the kind lacks the action or queue; nil if it is declared.
+    func missingDeclaration(in kind: any ActorKindDefinition) -> String? {
+        let (noun, name, isDeclared) =
+            switch self {
+            case .action(let name, _): ("action", name, kind.actions.contains(kind.names.action(name)))
+            case .message(let name, _): ("queue", name, kind.queues[kind.names.queue(name)] != nil)
+            }
+        guard !isDeclared else { return nil }
+        return
+            "the code has no \(noun) \"\(name)\"; if you renamed it, declare it with `formerly: \"\(name)\"`"
+    }
+
+    /// Explains why the kind cannot process the work; nil if it can. Runs the user's decoders.
+    func problem(in kind: any ActorKindDefinition) -> String? {
+        if let missing = missingDeclaration(in: kind) { return missing }
+        switch self {
+        case .action(let name, let input):
+            do { try kind.validate(input: input, of: kind.names.action(name)) } catch {
+                return "the input of action \"\(name)\" cannot be decoded: \(error.message)"
+            }
+        case .message(let name, let body):
+            do { try kind.queues[kind.names.queue(name)]?.validate(body: body) } catch {
+                return "the body for queue \"\(name)\" cannot be decoded: \(error.message)"
+            }
+        }
+        return nil
+    }
+}
+
+/// Reports the stored values and pending work of an actor that this program cannot use.
+struct CodeCompatibility: ActorProcedure {
+    let actor: LiveActor
+
+    func reportUnreadState() {
+        for path in actor.instance.unreadPaths {
+            let problem = "State does not read the stored property \"\(path)\""
+            actor.replayCheck?.add("\(problem); \(StateCoding.remedy(forUnread: path))")
+            guard actor.kind.stateCoding.isFirstReport(of: path) else { continue }
+            shard.logger.warning(
+                "\(address): \(problem), whose value is kept; \(StateCoding.remedy(forUnread: path))")
+        }
+    }
+
+    /// Blocks the next due schedules that this code cannot fire, and reports all work that must wait.
+    func reviewPendingWork(at time: Timestamp? = nil) {
+        guard actor.lifecycle.isActive else { return }
+        if let check = actor.replayCheck { return checkPendingWork(check) }
+        if parts.schedules.blockUndeliverable(at: time ?? actor.now, actor) { parts.refreshTimes() }
+        refreshStatus()
+    }
+
+    /// Lists the actor as stalled for as long as a schedule or a message waits for other code.
+    func refreshStatus() {
+        var reason = parts.schedules.table.blockedReason
+        for (queue, _) in parts.queues.mailbox.counts where reason == nil && !actor.hasRunEnded {
+            reason = PendingWork.message(queue: queue, body: []).missingDeclaration(in: actor.kind)
+                .map { "a queued message is waiting: \($0)" }
+        }
+        if run.status == .destroyed { reason = nil }
+        guard reason != partition.actors.undeliverable[actor.id]?.reason else { return }
+        if let reason { shard.logger.error("\(address) is stalled: \(reason)") }
+        partition.actors.undeliverable[actor.id] = reason.map {
+            Parking(undeliverableWork: $0, since: actor.now.rawValue)
+        }
+    }
+
+    /// Checks all schedules and queued messages, for a deploy check.
+    private func checkPendingWork(_ check: ReplayFindings.Reporter) {
+        let mailbox = parts.queues.mailbox
+        let messages = actor.hasRunEnded ? [] : mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
+        let (invocations, kind) = (parts.schedules.table.pendingInvocations, actor.kind)
+        actor.enter(.value) {
+            for call in invocations {
+                let problem = PendingWork.action(call.action, input: call.input).problem(in: kind)
+                if let problem { check.add("a schedule cannot fire: \(problem)") }
+            }
+            for message in messages {
+                let problem = PendingWork.message(queue: message.queue, body: message.body).problem(in: kind)
+                if let problem { check.add("a queued message cannot be delivered: \(problem)") }
+            }
+        }
+        // The replay must not take a message, because its record would never commit.
+        for message in messages { parts.queues.remove(message) }
+    }
+}
+
+extension LiveActor {
+    var compatibility: CodeCompatibility { CodeCompatibility(actor: self) }
+}

@@ -1,0 +1,70 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusStorage
+import ApusWorkflowCore
+import Foundation
+
+extension DeployCheck {
+    /// The number of actors in memory at once.
+    private static let pageSize: Int = 32
+
+    /// Checks every actor and every message in transit in `files`, and adds the results to this value.
+    package mutating func run(with registry: some Registry) async throws {
+        let definitions = try RegistryReader.kinds(of: registry)
+        guard let cluster = ClusterID(cluster) else {
+            throw StoreError.damaged(what: "the deploy check", detail: "its cluster ID is invalid")
+        }
+        let selected = Set(kinds.map { name in definitions.first { $0.names.label == name }?.name ?? name })
+        ignoredDeclarations = NearMisses.all(in: registry, kinds: definitions)
+        let checker = try ReplayChecker(definitions, cluster: cluster)
+        for path in files {
+            let file = try StateStoreCopy(path: path)
+            let isSelected = { (address: ActorAddress) in
+                !address.isLimit && (selected.isEmpty || selected.contains(address.kind.name))
+            }
+            var last: ActorAddress?
+            repeat {
+                let page = try file.actors(limit: Self.pageSize, after: last)
+                last = page.last?.address
+                for actor in page where !actor.isTombstone && isSelected(actor.address) {
+                    let found = try await checker.problems(of: actor) {
+                        space, first, last throws(StoreError) in
+                        try file.items(of: actor.id, space: space, from: first, through: last)
+                    }
+                    actorCount += 1
+                    add(found, of: actor.address)
+                }
+            } while last != nil
+            for message in try Self.messagesInTransit(in: file) where isSelected(message.target) {
+                if let problem = Self.problem(of: message, definitions) { add([problem], of: message.target) }
+            }
+        }
+    }
+
+    private static func messagesInTransit(in file: StateStoreCopy) throws -> [ActorMessage] {
+        // The outbox also contains watermarks, which do not decode as messages.
+        try [ItemSpace.outbox, .call].flatMap { try file.items(of: .partition, space: $0) }
+            .compactMap { try? ActorMessage.decode($0.body) }.filter { !$0.isAnswer }
+    }
+
+    private static func problem(of message: ActorMessage, _ kinds: [any ActorKindDefinition]) -> String? {
+        let name = message.target.kind.name
+        guard let kind = kinds.first(where: { $0.name == name }) else {
+            return ReplayChecker.missing(kind: name)
+        }
+        return PendingWork(message)?.problem(in: kind).map {
+            "a message in transit cannot be delivered: \($0)"
+        }
+    }
+}
+
+extension ReplayChecker {
+    /// Performs the `DeployCheck` in a file, and writes the result next to it.
+    package static func performCheck(in path: String, with registry: some Registry) async throws {
+        var check = try JSONDecoder().decode(DeployCheck.self, from: Data(contentsOf: URL(filePath: path)))
+        try await check.run(with: registry)
+        check.files = []
+        try JSONEncoder().encode(check).write(to: URL(filePath: path + ".result"))
+    }
+}

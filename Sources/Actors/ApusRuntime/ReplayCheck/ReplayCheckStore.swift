@@ -1,0 +1,91 @@
+import ApusBase
+import ApusStorage
+import ApusWorkflowCore
+import Synchronization
+
+/// A read-only store that contains one actor at a time, and discards all records.
+final class ReplayCheckStore: HostStore {
+    /// Reads the actor's items in an inclusive range of identifiers, which may have no end.
+    typealias Items = @Sendable (ItemSpace, [UInt8], [UInt8]?) throws(StoreError) -> [StoredItem]
+
+    let identity: StoreIdentity
+    private let current: Mutex<(actor: StoredActor, items: Items)?> = Mutex(nil)
+    private let onEvents: Mutex<(@Sendable ([PartitionEvent]) -> Void)?> = Mutex(nil)
+
+    init(cluster: ClusterID) throws {
+        guard let ring = HashRing(partitionCount: 1, seed: (0, 0)) else {
+            throw StoreError.damaged(what: "the replay check", detail: "its partition count is invalid")
+        }
+        identity = StoreIdentity(
+            cluster: cluster, node: NodeID(rawValue: 1), store: StoreID(high: 0, low: 0),
+            incarnation: Incarnation(rawValue: 1), ring: ring)
+    }
+
+    /// Starts a new epoch, which discards the previous actor and wakes this actor.
+    func serve(_ actor: StoredActor, _ items: @escaping Items, in epoch: Epoch) {
+        current.withLock { $0 = (actor, items) }
+        let partition = PartitionID(0)
+        onEvents.withLock { $0 }?([.lead(partition, epoch, after: .empty), .serve(partition, epoch)])
+    }
+
+    var backlogBytes: Int { 0 }
+    var startsEmptyLogs: Bool { false }
+    private var actors: [StoredActor] { current.withLock { $0.map { [$0.actor] } ?? [] } }
+
+    func start(
+        onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
+        onFailure: @escaping @Sendable (StoreError) -> Void
+    ) { self.onEvents.withLock { $0 = onEvents } }
+
+    func append(_ records: [SealedRecord]) {}
+    func requestApply(_ partitions: [PartitionID]) {}
+    func setOnApplied(_ handler: @escaping @Sendable ([DurableMark]) -> Void) {}
+    func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) { reply(true) }
+    func appliedPosition(of partition: PartitionID) -> LogPosition { .zero }
+    func close() { onEvents.withLock { $0 = nil } }
+
+    func actor(at address: ActorAddress, in partition: PartitionID) -> StoredActor? {
+        actors.first { $0.address == address }
+    }
+
+    func actor(_ id: ActorID, in partition: PartitionID) -> StoredActor? { actors.first { $0.id == id } }
+    func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] { actors.map { ($0.id, 0) } }
+
+    /// Lists no actors, so that no background scan expires the actor.
+    func actors(in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?) -> [StoredActor] {
+        []
+    }
+
+    private func reader(of actor: ActorID) -> Items? {
+        current.withLock { $0?.actor.id == actor ? $0?.items : nil }
+    }
+
+    func items(
+        of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> [StoredItem] {
+        try reader(of: actor)?(space, [], nil) ?? []
+    }
+
+    func items(
+        from: [UInt8], through: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> [StoredItem] { try reader(of: actor)?(space, from, through) ?? [] }
+
+    func item(
+        _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
+    ) throws(StoreError) -> [UInt8]? { try reader(of: actor)?(space, id, id).first?.body }
+}
+
+extension StoredActor {
+    /// The actor without any parking, pause or stall, and due immediately.
+    var readyToWake: StoredActor {
+        get throws {
+            var record =
+                try runRecord() ?? RunRecord(status: .pending, since: createdAt, startedAt: createdAt)
+            (record.parking, record.crashWakes) = (nil, 0)
+            if record.status.isSuspended { record.status = .running }
+            var actor = self
+            (actor.run, actor.wakeAt) = (record.encoded(), WakeTime.atOnce.stored)
+            return actor
+        }
+    }
+}

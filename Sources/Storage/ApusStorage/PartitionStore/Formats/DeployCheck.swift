@@ -1,0 +1,53 @@
+import ApusBase
+
+/// The document that `apus verify` exchanges with the program under test.
+///
+/// The command lists a batch of state stores in `files`. The program adds its findings, and writes the
+/// document to a second file. Its size is independent of the number of actors.
+package struct DeployCheck: Codable, Sendable {
+    /// A problem that one or more actors of a kind have.
+    package struct Problem: Codable, Sendable {
+        package var kind: String
+        package var reason: String
+        package var count: Int
+        /// The addresses of the first affected actors.
+        package var examples: [String]
+    }
+
+    private static let problemsPerKindMax: Int = 50
+    private static let examplesMax: Int = 3
+
+    package var cluster: String
+    /// The kinds to check; empty for all kinds.
+    package var kinds: [String]
+    package var files: [String] = []
+    package var actorCount: Int = 0
+    package private(set) var incompatibleCount: Int = 0
+    package private(set) var problems: [Problem] = []
+    package var ignoredDeclarations: [String] = []
+
+    package init(cluster: String, kinds: [String]) { (self.cluster, self.kinds) = (cluster, kinds) }
+
+    package var hasPassed: Bool { problems.isEmpty && ignoredDeclarations.isEmpty }
+
+    package mutating func add(_ reasons: [String], of actor: ActorAddress) {
+        if !reasons.isEmpty { incompatibleCount += 1 }
+        let kind = actor.kind.name
+        for var reason in reasons {
+            let known = problems.indices.filter { problems[$0].kind == kind }
+            if known.count >= Self.problemsPerKindMax,
+                !known.contains(where: { problems[$0].reason == reason })
+            {
+                reason = "further problems; fix the others and check again"
+            }
+            guard let index = known.first(where: { problems[$0].reason == reason }) else {
+                problems.append(Problem(kind: kind, reason: reason, count: 1, examples: [actor.description]))
+                continue
+            }
+            problems[index].count += 1
+            if problems[index].count <= Self.examplesMax {
+                problems[index].examples.append(actor.description)
+            }
+        }
+    }
+}

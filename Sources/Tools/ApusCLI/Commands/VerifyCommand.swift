@@ -1,0 +1,126 @@
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import ArgumentParser
+import Foundation
+
+/// Checks all stored data against a new program, which runs as a child process for each batch of partitions.
+struct VerifyCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "verify",
+        abstract: "Check all stored data against a new program before you deploy it.",
+        discussion: """
+            The check covers kinds, states, state and database migrations, histories, open attempts, \
+            messages, schedules, pending tool calls and ignored declarations. It changes no data and runs no \
+            steps. Without --from, it first copies the cluster's data to the temporary directory (TMPDIR). \
+            The command exits with status 1 if it finds a problem.
+            """)
+
+    private static let partitionsPerBatch: Int = 64
+    private static let bytesPerBatch: Int = 8 << 20
+
+    @OptionGroup var common: CommonOptions
+
+    @Option(
+        help: ArgumentHelp("The path of the new program, such as .build/release/Shop.", valueName: "program"),
+        completion: .file())
+    var with: String
+
+    @Option(help: "Check only this kind. Repeat the option for several kinds.")
+    var kind: [String] = []
+
+    @Option(
+        help: ArgumentHelp("Check a backup in this folder or s3://BUCKET/PREFIX.", valueName: "folder"),
+        completion: .directory)
+    var from: String?
+
+    @OptionGroup var time: BackupTime
+    @OptionGroup var source: BackupCluster
+    @OptionGroup(title: "Object storage") var s3: S3Options
+
+    func validate() throws {
+        if let from { try s3.validate(location: from) }
+        if from == nil, time.at != nil || source.cluster != nil {
+            throw ValidationError("--at and --cluster select a backup, and require --from")
+        }
+    }
+
+    func run() async throws {
+        let scratch = FileManager.default.temporaryDirectory.appending(path: "apus-verify-\(UUID())").path
+        try FileManager.default.createDirectory(
+            atPath: scratch, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        defer { try? FileManager.default.removeItem(atPath: scratch) }
+        try await common.perform { node in
+            // An empty batch finds a wrong program before any data is copied.
+            var check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kind)
+            try perform(&check, on: [], in: scratch)
+            let folder = try s3.folder(at: from ?? "\(scratch)/data")
+            if from == nil {
+                Console.printError("copying the data of \(node.location)")
+                _ = try await BackupRun(from: node, to: folder, rate: nil).run(isTemporary: true)
+            }
+            let manifest = try await folder.manifest(folder.name(at: time.at, of: source.cluster))
+            check.cluster = manifest.cluster
+            var (batch, bytes) = ([ScratchFile](), 0)
+            for (number, part) in zip(1..., manifest.parts) {
+                batch.append(try await folder.archive.load(part, into: scratch))
+                bytes += part.bytes
+                let isFull = batch.count == Self.partitionsPerBatch || bytes >= Self.bytesPerBatch
+                guard isFull || number == manifest.parts.count else { continue }
+                try perform(&check, on: batch, in: scratch)
+                (batch, bytes) = ([], 0)
+                Console.printError(
+                    "checked \(number) of \(manifest.parts.count) partitions, \(check.actorCount) actors")
+            }
+            try report(check)
+        }
+    }
+
+    private func perform(_ check: inout DeployCheck, on files: [ScratchFile], in scratch: String) throws {
+        defer { withExtendedLifetime(files) {} }
+        let (request, result) = (URL(filePath: "\(scratch)/check"), URL(filePath: "\(scratch)/check.result"))
+        defer { try? FileManager.default.removeItem(at: result) }
+        check.files = files.map(\.path)
+        try JSONEncoder().encode(check).write(to: request)
+        let program = Process()
+        program.executableURL = URL(filePath: with)
+        program.arguments = ["--deploy-check", request.path]
+        program.standardOutput = FileHandle.nullDevice
+        do { try program.run() } catch {
+            throw OperatorFailure.ended("cannot start \(with): \(error.localizedDescription)")
+        }
+        program.waitUntilExit()
+        guard let updated = try? JSONDecoder().decode(DeployCheck.self, from: Data(contentsOf: result)) else {
+            throw OperatorFailure.ended(
+                """
+                \(with) exited with status \(program.terminationStatus) and reported no result; it must call \
+                ApusNode.run, from a release that supports `apus verify`
+                """)
+        }
+        check = updated
+    }
+
+    private func report(_ check: DeployCheck) throws {
+        if !kind.isEmpty, check.actorCount == 0 {
+            throw OperatorFailure.ended("no actor has the kind \(kind.joined(separator: " or "))")
+        }
+        if common.json {
+            Console.print(json: Array(try JSONEncoder().encode(check)))
+        } else {
+            let problems: [String] = check.problems.sorted { $0.kind < $1.kind }.map { problem in
+                let others = problem.count - problem.examples.count
+                let actors =
+                    problem.examples.joined(separator: ", ") + (others > 0 ? " and \(others) more" : "")
+                return "\(actors): \(problem.reason)"
+            }
+            let ignored = check.ignoredDeclarations
+            let summary =
+                check.hasPassed
+                ? "all compatible"
+                : "\(check.incompatibleCount) incompatible"
+                    + (ignored.isEmpty ? "" : ", \(ignored.count) ignored declarations")
+            Console.print(ignored + problems + ["\(check.actorCount) checked: \(summary)"])
+        }
+        if !check.hasPassed { throw ExitCode(1) }
+    }
+}
