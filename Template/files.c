@@ -42,6 +42,9 @@ static const unsigned char actortests_swift[] = {
 static const unsigned char apus[] = {
 #embed "project/apus"
 };
+static const unsigned char schema_json[] = {
+#embed "project/apus-schema.json"
+};
 static const unsigned char compose_yaml[] = {
 #embed "project/compose.yaml"
 };
@@ -59,6 +62,7 @@ static const struct apus_template_file files[] = {
     ENTRY("Sources/AppActors/Order.swift", order_swift),
     ENTRY("Tests/AppTests/ActorTests.swift", actortests_swift),
     ENTRY("apus", apus),
+    ENTRY("apus-schema.json", schema_json),
     ENTRY("compose.yaml", compose_yaml),
 };
 

@@ -22,4 +22,22 @@ package enum KindReader {
             }
         }
     }
+
+    /// Calls `body` on a thread of its own, with a function that returns `TypeProbe.storedShape`.
+    package static func withStoredShapes<Result: Sendable>(
+        _ body: @escaping @Sendable (_ shape: (any (Codable & Sendable).Type) -> TypeShape) -> Result
+    ) async -> Result {
+        await withCheckedContinuation { continuation in
+            Thread.start(name: "apus-types") {
+                let result = body { type in
+                    let probe: @Sendable () -> TypeShape = {
+                        TypeProbe.storedShape(of: type) { $0 is any Defaulted.Type }
+                    }
+                    return apus_guests_install()
+                        ? GuardedCall.run(within: .seconds(10), probe) ?? .unknown : probe()
+                }
+                continuation.resume(returning: result)
+            }
+        }
+    }
 }

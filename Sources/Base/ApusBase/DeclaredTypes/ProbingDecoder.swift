@@ -10,6 +10,10 @@ final class ShapeRecorder {
     private var isIncomplete = false
     /// A shape that fails to decode, to reveal whether the type falls back to another.
     private let rejectedShape: TypeShape?
+    /// The key to present to an enum with associated values.
+    var caseIndex: Int?
+    /// The last nested container, which holds the associated values of that case.
+    fileprivate(set) var nested: (key: String, recorder: ShapeRecorder)?
     private var decodeCallCount = 0
     /// The maximum number of decode calls, which stops types that would decode elements forever.
     private static let decodeCallsMax = 1_000
@@ -105,10 +109,11 @@ private struct ProbingFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     let decoder: ProbingDecoder
     private var recorder: ShapeRecorder { decoder.recorder }
     var codingPath: [any CodingKey] { [] }
-    /// Enums with associated values look up their case here. They find none, so the shape is incomplete.
+    /// Enums with associated values look up their case here. The shape is therefore incomplete.
     var allKeys: [Key] {
         recorder.markIncomplete()
-        return []
+        guard let index = recorder.caseIndex, let keys = EnumCases.all(of: Key.self) else { return [] }
+        return Array(keys.dropFirst(index).prefix(1))
     }
 
     init(decoder: ProbingDecoder) { self.decoder = decoder }
@@ -134,7 +139,9 @@ private struct ProbingFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
 
     private func inner(_ key: Key) -> ProbingDecoder {
         recorder.record(key.stringValue, .unknown, isOptional: false)
-        return decoder.inner
+        let inner = decoder.inner
+        recorder.nested = (key.stringValue, inner.recorder)
+        return inner
     }
 
     func nestedContainer<Nested>(

@@ -21,7 +21,22 @@ package struct TypeProbe {
     /// Bounds the work for types that reject every sample.
     private final class Budget { var remaining = 10_000 }
 
+    /// Whether a type provides defaults for its missing fields. It is set only for `storedShape`.
+    private var hasDefaults: ((any Any.Type) -> Bool)?
+
     private init() { budget = Budget() }
+
+    /// Returns a more detailed shape, for detecting incompatible changes.
+    ///
+    /// Scalars have their Swift type as their format, every enum lists its cases, and a field is optional if
+    /// stored values may lack it.
+    package static func storedShape<Value: Codable>(
+        of type: Value.Type, hasDefaults: @escaping (any Any.Type) -> Bool
+    ) -> TypeShape {
+        var probe = TypeProbe()
+        probe.hasDefaults = hasDefaults
+        return probe.inferShape(at: type).shape
+    }
 
     /// Returns the type's shape, or `unknown` if the type encodes differently than it decodes.
     package static func shape<Value: Codable>(of type: Value.Type) -> TypeShape {
@@ -38,7 +53,8 @@ package struct TypeProbe {
 
     func inferShape<Value: Decodable>(at type: Value.Type) -> ProbeResult<Value> {
         if let builtInTypes = Self.builtInTypes[ObjectIdentifier(type)] {
-            return ProbeResult(shape: builtInTypes.shape, value: builtInTypes.value as? Value)
+            let shape: TypeShape = hasDefaults == nil ? builtInTypes.shape : .formatted("\(type)")
+            return ProbeResult(shape: shape, value: builtInTypes.value as? Value)
         }
         if let container = type as? any ProbedContainer.Type {
             let found = container.find(by: self)
@@ -49,7 +65,37 @@ package struct TypeProbe {
         }
         var inner = self
         inner.enclosingTypes.append(ObjectIdentifier(type))
-        return inner.sample(type)
+        guard let hasDefaults else { return inner.sample(type) }
+        if let cases = inner.enumCases(of: type) { return cases }
+        var result = inner.sample(type)
+        result.shape = result.shape.withExplicitOptionals
+        if hasDefaults(type) { result.shape = result.shape.withDefaults }
+        return result
+    }
+
+    /// Lists the raw values of an enum, or probes each case of its synthesized decoder.
+    private func enumCases<Value: Decodable>(of type: Value.Type) -> ProbeResult<Value>? {
+        guard let counts = EnumCases.counts(of: type) else { return nil }
+        if type is any RawRepresentable.Type, let values = EnumCases.all(of: type) {
+            let names: [String] = values.map { value in
+                let raw: Any = (value as? any RawRepresentable)?.rawValue ?? value
+                // A number includes the name of its case, because reordering the cases changes its meaning.
+                return raw as? String ?? "\(value)=\(raw)"
+            }
+            return ProbeResult(shape: .literals(names), value: values.first)
+        }
+        var (cases, first): ([TypeShape.Field], Value?) = ([], nil)
+        for index in 0..<counts.withPayload + counts.empty where budget.remaining > 0 {
+            budget.remaining -= 1
+            let recorder = ShapeRecorder(self, ProbeSample.all[0])
+            recorder.caseIndex = index
+            let value = try? Value(from: ProbingDecoder(recorder: recorder, depth: 0))
+            guard let (name, payload) = recorder.nested else { continue }
+            first = first ?? value
+            cases.append(
+                TypeShape.Field(name: name, shape: payload.shape.withExplicitOptionals, isOptional: true))
+        }
+        return cases.isEmpty ? nil : ProbeResult(shape: .object(cases, isWhole: false), value: first)
     }
 
     /// Tries each sample until the type decodes successfully.
@@ -177,5 +223,24 @@ extension Dictionary: ProbedContainer where Key: Decodable, Value: Decodable {
         let isObject =
             Key.self == String.self || Key.self == Int.self || Key.self is any CodingKeyRepresentable.Type
         return (isObject ? .map(probe.inferShape(at: Value.self).shape) : .array(.unknown), [Key: Value]())
+    }
+}
+
+extension TypeShape {
+    private func mappingFields(_ change: (Field) -> Field) -> TypeShape {
+        guard case .object(let fields, isWhole: true) = self else { return self }
+        return .object(fields.map(change), isWhole: true)
+    }
+
+    /// Marks optional fields in their shapes, to distinguish them from fields with a default.
+    fileprivate var withExplicitOptionals: TypeShape {
+        mappingFields {
+            $0.isOptional ? Field(name: $0.name, shape: .optional($0.shape), isOptional: true) : $0
+        }
+    }
+
+    /// Allows every field to be absent, including the fields of nested objects.
+    fileprivate var withDefaults: TypeShape {
+        mappingFields { Field(name: $0.name, shape: $0.shape.withDefaults, isOptional: true) }
     }
 }

@@ -27,3 +27,9 @@ import Testing
     let status: String = try await order.status()
     #expect(status.hasPrefix("paid"))
 }
+
+/// Compares the actors' types with apus-schema.json, and updates that file after a safe change. Commit it.
+@Test func changesAreCompatibleWithStoredData() async throws {
+    let changes: [String] = try await RegistrySchema.breakingChanges(in: Actors())
+    #expect(changes.isEmpty, "\(changes.joined(separator: "\n"))")
+}

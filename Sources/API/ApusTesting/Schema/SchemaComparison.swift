@@ -1,0 +1,109 @@
+import Apus
+
+/// The rules that decide which differences between two descriptions of a kind are breaking changes.
+struct SchemaComparison {
+    /// Each type can decode every value of the types before it in its list.
+    private static let widenings: [[String]] = [
+        ["Int8", "Int16", "Int32", "Int", "Int64", "Decimal"], ["Int64", "Int", "Double"],
+        ["UInt8", "UInt16", "UInt32", "UInt", "UInt64"], ["UInt8", "UInt16", "UInt32", "Int", "Int64"],
+        ["Float", "Double"], ["UUID", "String"], ["URL", "String"],
+    ]
+
+    private var old: [String: String]
+    private var new: KindSchema.Table
+    private var removals: [PropertyChange] = []
+    private(set) var breakingChanges: [String] = []
+
+    init(from recorded: [String: String], to schema: KindSchema) {
+        (old, new) = (recorded, schema.table)
+        let version = old.removeValue(forKey: KindSchema.versionKey).flatMap { Int($0) } ?? 0
+        guard schema.states.indices.contains(version) else {
+            breakingChanges = [
+                "a state migration was removed, so migrated actors would be parked; restore it"
+            ]
+            return
+        }
+        // Stored states are decoded as the source of their first pending migration.
+        let (coding, state) = schema.states[version]
+        new.entries.merge(state.entries) { $1 }
+        new.required.formUnion(state.required)
+        new.currentPaths = state.currentPaths
+        removals = coding.removals + (schema.states.last?.coding.removals ?? [])
+        breakingChanges = Set(old.keys).union(new.entries.keys).sorted().compactMap(problem(at:))
+    }
+
+    private func problem(at key: String) -> String? {
+        let path = key.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
+        let parent = path.dropLast().joined(separator: ".")
+        // Report only the outermost difference.
+        if path.count > 1 {
+            guard let before = old[parent], let after = new.entries[parent],
+                Self.unwrapped(before) == Self.unwrapped(after)
+            else { return nil }
+        }
+        let fallback = path[0] == "state" ? "add a StateMigration" : "decode both forms in `init(from:)`"
+        switch (old[key], new.entries[key]) {
+        case (nil, let type?):
+            if path.count == 2, key.hasPrefix("action "), path[1] == "input", !type.hasSuffix("?") {
+                return
+                    "\(parent) now requires an input, which existing schedules and clients lack; make it optional"
+            }
+            // Existing clients ignore the new properties of a response.
+            let isResponse =
+                key.hasPrefix("event ") || key.hasPrefix("action ") && path.dropFirst().first == "output"
+            guard new.required.contains(key), !isResponse else { return nil }
+            return """
+                \(key) is new and required, so existing values cannot be decoded; make it optional, or give \
+                it a default and conform its type to Defaulted
+                """
+        case ("case"?, nil):
+            return """
+                the case \(key) was removed, so existing values cannot be decoded; keep its raw value or \
+                coding key, or \(fallback)
+                """
+        case (_?, nil): return removal(of: key, path, parent: parent)
+        case (let before?, let after?) where !Self.canDecode(before, as: after):
+            return key.hasPrefix("migration ")
+                ? "database \(key) was edited, but existing actors never repeat it; restore it and append a new one"
+                : "\(key) changed from \(before) to \(after); restore the type, or \(fallback)"
+        default: return nil
+        }
+    }
+
+    private func removal(of key: String, _ path: [String], parent: String) -> String? {
+        let name = path[path.count - 1]
+        if let current = new.currentPaths[parent].map({ $0 + [name] }) {
+            guard !removals.contains(where: { $0.matches(current) }) else { return nil }
+            return
+                "\(key) is no longer read; \(StateCoding.remedy(forUnread: current.joined(separator: ".")))"
+        }
+        guard path.count == 1 else {
+            return """
+                \(key) was removed, but existing values and clients have it; if you renamed a property, keep \
+                its name with CodingKeys
+                """
+        }
+        let words = name.split(separator: " ", maxSplits: 1)
+        let former = words.last ?? ""
+        return switch words.first {
+        case "action", "queue", "schedule":
+            """
+            \(key) was removed, but stored work and clients may use it; if you renamed it, declare it with \
+            `formerly: "\(former)"`
+            """
+        case "event": "\(key) was removed; if you renamed it, declare it with `name: \"\(former)\"`"
+        case "migration": "database \(key) was removed, so migrated actors would be parked; restore it"
+        default: "the \(key) was removed, but existing values and clients may use it; restore it"
+        }
+    }
+
+    private static func unwrapped(_ type: String) -> String { String(type.prefix { $0 != "?" }) }
+
+    private static func canDecode(_ before: String, as after: String) -> Bool {
+        let (source, target) = (unwrapped(before), unwrapped(after))
+        // A custom decoder may accept several forms. Only a check against real data can judge it.
+        if source == "unknown" || target == "unknown" { return true }
+        guard source == before || target != after else { return false }
+        return source == target || widenings.contains { $0.drop { $0 != source }.contains(target) }
+    }
+}

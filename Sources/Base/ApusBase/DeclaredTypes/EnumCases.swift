@@ -1,0 +1,25 @@
+/// Lists the cases of an enum that is not `CaseIterable`, using the runtime metadata of Swift's stable ABI.
+enum EnumCases {
+    private static let enumMetadataKind: Int = 0x201
+
+    /// Returns the numbers of cases with and without a payload; nil if the type is not an enum.
+    static func counts(of type: any Any.Type) -> (withPayload: Int, empty: Int)? {
+        // The unsafe cast is valid because a metatype is a pointer to its metadata, which starts with a kind.
+        let metadata = unsafeBitCast(type, to: UnsafeRawPointer.self)
+        guard metadata.load(as: Int.self) == enumMetadataKind else { return nil }
+        let descriptor = metadata.load(fromByteOffset: MemoryLayout<Int>.size, as: UnsafeRawPointer.self)
+        // The counts follow the descriptor's flags, parent, name, accessor and field list.
+        return (
+            Int(descriptor.load(fromByteOffset: 20, as: UInt32.self) & 0xFF_FFFF),
+            Int(descriptor.load(fromByteOffset: 24, as: UInt32.self))
+        )
+    }
+
+    /// Returns all values of an enum without payloads, whose representation is the index of its case.
+    static func all<Value>(of type: Value.Type) -> [Value]? {
+        guard let counts = counts(of: type), counts.withPayload == 0, MemoryLayout<Value>.size <= 2 else {
+            return nil
+        }
+        return (0..<counts.empty).map { index in withUnsafeBytes(of: index) { $0.load(as: Value.self) } }
+    }
+}
