@@ -79,10 +79,9 @@ final class ConnectionInbox: Sendable {
     /// Parses a value and delivers it to its readers. `isNewConnection` is true for the first value after the
     /// previous connection timed out.
     func receive(_ value: Payload, isNewConnection: Bool) {
-        let bytes = value.bytes
-        guard let members = try? JSONSlice.members(of: bytes.span) else { return }
-        func text(_ name: String) -> String? { members[name]?.string(in: bytes.span) }
-        func payload(_ name: String) -> Payload { members[name]?.payload(in: bytes.span) ?? .null }
+        guard let members = value.members else { return }
+        func text(_ name: String) -> String? { members[name]?.string }
+        func payload(_ name: String) -> Payload { members[name] ?? .null }
         let sender = text("id").flatMap(ConnectionID.init(_:)).map { (id: $0, user: text("user") ?? "") }
         state.withLock { state in
             if isNewConnection { publish(Item(), to: .gap, &state) }
@@ -101,7 +100,7 @@ final class ConnectionInbox: Sendable {
                 for (user, value) in JSONSlice.orderedMembers(of: changed.span) {
                     users[user] = value.payload(in: changed.span)
                 }
-                for user in members["left"]?.strings(in: bytes.span) ?? [] { users[user] = nil }
+                for user in members["left"]?.strings ?? [] { users[user] = nil }
                 if members["more"] == nil { publish(presence: users, &state) } else { state.partial = users }
             default: break
             }

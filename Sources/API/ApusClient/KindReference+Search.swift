@@ -93,9 +93,11 @@ extension KindReference {
         _ filter: ActorFilter = ActorFilter(), by groupings: [ActorGrouping], limit: Int = 100
     ) async throws -> ActorCounts {
         let search = ActorSearch(try restrictedToKind(filter, fields: []), limit: limit, groupings: groupings)
-        let document = try JSONDecoder().decode(Counts.self, from: Data(await connection.get(search.path)))
+        let document = try JSONDecoder().decode(
+            CountsDocument.self, from: Data(await connection.get(search.path)))
         let groups = document.groups.map { group in
-            let values = groupings.compactMap { key in (group.values["\(key)"] ?? nil).map { (key, $0.text) }
+            let values = groupings.compactMap { key in
+                group.values["\(key)"].flatMap { $0 == .null ? nil : (key, $0.text) }
             }
             return ActorCounts.Group(values: Dictionary(values) { first, _ in first }, count: group.count)
         }
@@ -115,27 +117,10 @@ extension KindReference {
 
 private struct ListedState<State: Decodable>: Decodable { var state: State }
 
-private struct Counts: Decodable {
-    struct Group: Decodable {
-        var values: [String: Scalar?]
-        var count: Int
+extension JSONValue {
+    fileprivate var text: String {
+        if case .large(let number) = self { "\(number)" } else { string ?? Payload(encoding: self).text }
     }
-
-    struct Scalar: Decodable {
-        var text: String
-
-        init(from decoder: any Decoder) throws {
-            let value = try decoder.singleValueContainer()
-            text =
-                try (try? value.decode(String.self)) ?? (try? "\(value.decode(Bool.self))")
-                ?? (try? "\(value.decode(Int64.self))") ?? "\(value.decode(Double.self))"
-        }
-    }
-
-    var count: Int
-    var groups: [Group]
-    var more: Bool
-    var unindexed: Int?
 }
 
 extension AttributeCondition {

@@ -43,9 +43,7 @@ final class LinkToken: Sendable {
         switch frame {
         case .welcome: sendCurrentToken()
         case .reply(Self.frameID, .document(let document)):
-            let bytes = document.bytes
-            let millis = try? JSONSlice.members(of: bytes.span)["expiresInMs"]?.integer(in: bytes.span)
-            state.withLock { $0.expiry = millis.map { .now + .milliseconds($0) } }
+            state.withLock { $0.expiry = document["expiresInMs"]?.integer.map { .now + .milliseconds($0) } }
             schedule()
         case .error(Self.frameID, _): schedule()
         default: break

@@ -43,18 +43,13 @@ public struct JSONLogHandler: LogHandler {
         for more in [metadataProvider?.get(), event.metadata].compactMap({ $0 }) {
             mergedMetadata.merge(more) { $1 }
         }
-        var text = JSONText()
-        text.object { text in
-            text.member("time") { $0.time(time) }
-            text.member("level") { $0.string("\(event.level)") }
-            text.member("message") { $0.string("\(event.message)") }
-            text.member("logger") { $0.string(label) }
-            for (name, value) in mergedMetadata.sorted(by: { $0.key < $1.key })
-            where !Self.reservedKeys.contains(name) {
-                text.member(name) { $0.string("\(value)") }
-            }
-        }
-        return text.bytes + [0x0A]
+        let fixed: JSONMembers = [
+            "time": time.instant, "level": "\(event.level)", "message": "\(event.message)", "logger": label,
+        ]
+        let others = mergedMetadata.filter { !Self.reservedKeys.contains($0.key) }.sorted { $0.key < $1.key }
+        return Payload.object(fixed + JSONMembers(pairs: others.map { ($0.key, "\($0.value)") })).bytes + [
+            0x0A
+        ]
     }
 
     private static let reservedKeys: Set<String> = ["time", "level", "message", "logger"]

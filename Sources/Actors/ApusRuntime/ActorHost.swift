@@ -257,31 +257,20 @@ package final class ActorHost: ActorService {
             timers += due
         }
         let identity = store.identity
-        var json = JSONText()
-        json.object { json in
-            json.member("node") { $0.raw(String(identity.node.rawValue)) }
-            json.member("cluster") { $0.string(identity.cluster.description) }
-            json.member("store") { $0.string(identity.store.description) }
-            json.member("incarnation") { $0.raw(String(identity.incarnation.rawValue)) }
-            json.member("partitions") { $0.raw(String(identity.ring.partitionCount)) }
-            json.member("partitionsServed") { $0.raw(String(served)) }
-            json.member("startedAt") { $0.time(startedAt.rawValue) }
-            json.member("kinds") { json in
-                json.array { json in for kind in kinds { json.element { $0.string(kind) } } }
-            }
-            let metrics: [(String, UInt64)] = [
-                ("actorsAwake", UInt64(live)), ("timers", UInt64(timers)), ("records", total.records),
-                ("requests", total.requests), ("steps", total.steps), ("wakes", total.wakes),
-                ("creations", total.creations), ("hibernations", total.hibernations),
-                ("runsEnded", total.runsEnded), ("repliesRepeated", total.repliesRepeated),
-                ("messagesSent", total.messagesSent), ("messagesReceived", total.messagesReceived),
-                ("messagesUndelivered", total.messagesUndelivered),
-                ("answersDropped", total.answersDropped),
-                ("backlogBytes", UInt64(store.backlogBytes)),
-            ]
-            for (name, value) in metrics { json.member(name) { $0.raw(String(value)) } }
+        let status = StatusDocument {
+            ($0.node, $0.cluster, $0.store) = (
+                identity.node.rawValue, "\(identity.cluster)", "\(identity.store)"
+            )
+            ($0.incarnation, $0.startedAt) = (identity.incarnation.rawValue, startedAt.rawValue.instant)
+            ($0.partitions, $0.partitionsServed, $0.kinds) = (ring.partitionCount, served, kinds)
+            ($0.actorsAwake, $0.timers, $0.backlogBytes) = (live, timers, UInt64(store.backlogBytes))
+            ($0.records, $0.requests, $0.steps) = (total.records, total.requests, total.steps)
+            ($0.wakes, $0.creations, $0.hibernations) = (total.wakes, total.creations, total.hibernations)
+            ($0.runsEnded, $0.repliesRepeated) = (total.runsEnded, total.repliesRepeated)
+            ($0.messagesSent, $0.messagesReceived) = (total.messagesSent, total.messagesReceived)
+            ($0.messagesUndelivered, $0.answersDropped) = (total.messagesUndelivered, total.answersDropped)
         }
-        return Payload(json.bytes)
+        return Payload(encoding: status)
     }
 
     /// Returns the partitions that this node serves, sorted.

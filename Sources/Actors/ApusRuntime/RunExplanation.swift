@@ -76,6 +76,6 @@ enum RunExplanation {
     }
 
     private static func time(_ micros: UInt64?) -> String {
-        micros.flatMap { JSONText.text(ofTime: $0) } ?? "an unknown time"
+        micros.flatMap { $0.instant.text } ?? "an unknown time"
     }
 }

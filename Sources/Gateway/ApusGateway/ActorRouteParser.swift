@@ -52,7 +52,9 @@ struct ActorRouteParser {
         switch (word, route.count) {
         case ("events", 2):
             guard isRead else { throw HTTPRoute.notAllowed(method, ["GET", "HEAD"]) }
-            return .events(address, try Self.name(route), after: parameters["lastEventId"], unlessActor: nil)
+            return .events(
+                address, try Self.name(route), after: HTTPRoute.parameters(query)["lastEventId"],
+                unlessActor: nil)
         case ("request", _):
             let target = "/" + route.dropFirst().joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
             guard RawRequest.path(of: target) != nil else {
@@ -68,33 +70,23 @@ struct ActorRouteParser {
             return .actor(address, DatabaseRequest(.describe).definition)
         default: break
         }
-        var (values, allowed): ([String: String], Set<String>) = (isRead ? parameters : [:], [])
+        var values = isRead ? HTTPRoute.parameters(query) : [:]
+        var byMethod: [String: OperationDefinition] = [:]
         for definition in Self.definitions[word] ?? [] {
             guard let known = definition.route, route.starts(with: known.words, by: { $0 == $1 }),
                 route.count == known.words.count + (known.placeholder == nil ? 0 : 1),
                 known.selector.map({ values[$0.name] == $0.value }) ?? true
             else { continue }
-            if known.method == (isRead ? "GET" : method) {
-                if let name = known.placeholder { values[name] = try Self.name(route) }
-                return .actor(address, definition, values)
-            }
-            allowed.formUnion(known.method == "GET" ? ["GET", "HEAD"] : [known.method])
+            if known.selector != nil || byMethod[known.method] == nil { byMethod[known.method] = definition }
         }
-        let methods = ["GET", "HEAD", "POST", "PUT", "DELETE"].filter(allowed.contains)
-        throw methods.isEmpty ? HTTPRoute.nothing : HTTPRoute.notAllowed(method, methods)
+        let definition = try HTTPRoute.choose(byMethod, method)
+        if let name = definition.route?.placeholder { values[name] = try Self.name(route) }
+        return .actor(address, definition, values)
     }
 
-    /// The definitions by the first word of their routes. Routes with a selector come first.
+    /// The definitions by the first word of their routes.
     private static let definitions: [String: [OperationDefinition]] = Dictionary(
-        grouping: OperationDefinition.all.sorted { $0.route?.selector != nil && $1.route?.selector == nil },
-        by: { $0.route?.words.first ?? "" })
-
-    private var parameters: [String: String] {
-        query.split(separator: "&").reversed().reduce(into: [:]) { values, pair in
-            let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            if sides.count == 2 { values[String(sides[0])] = sides[1].percentDecoded }
-        }
-    }
+        grouping: OperationDefinition.all, by: { $0.route?.words.first ?? "" })
 
     private static func name(_ route: Segments) throws(HTTPRoute.Refusal) -> String {
         guard let name = route.last.flatMap(HTTPRoute.percentDecoded), 1...256 ~= name.utf8.count else {

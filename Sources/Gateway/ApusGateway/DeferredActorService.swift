@@ -56,12 +56,7 @@ package final class DeferredActorService: ActorService {
 
     package func unsubscribe(_ subscription: SubscriptionID) { service?.unsubscribe(subscription) }
 
-    package func status() async -> Payload {
-        if let service { return await service.status() }
-        var text = JSONText()
-        text.object { $0.member("waiting") { $0.string(reason.message) } }
-        return Payload(text.bytes)
-    }
+    package func status() async -> Payload { await service?.status() ?? .object(["waiting": reason.message]) }
 
     package var hasCaughtUp: Bool { service?.hasCaughtUp ?? false }
 

@@ -66,7 +66,8 @@ extension HTTPConnectionHandler {
                 unlessActor: other)
         case .success(.metrics):
             fetch(needing: .read) { [gateway] _ in Payload(NodeMetric.text(await gateway.metrics())) }
-        case .success(.busiest(let limit)): fetch(needing: .read) { await $0.busiest(limit: limit).payload }
+        case .success(.busiest(let limit)):
+            fetch(needing: .read) { Payload(encoding: await $0.busiest(limit: limit)) }
         case .success(.health), .success(.readiness), .success(.status): reportHealth(exchange)
         case .success(.whoami):
             fetch { [gateway, credentials = exchange.credentials] (_) throws(ActorError) in

@@ -2,7 +2,7 @@ import ApusBase
 import ApusProtocol
 
 /// The route of an HTTP request, parsed from its method and URI.
-package enum HTTPRoute: Hashable {
+package enum HTTPRoute: Hashable, Sendable {
     case health
     case status
     /// Like `health`, but succeeds only after the node's replicas have caught up.
@@ -50,59 +50,74 @@ package enum HTTPRoute: Hashable {
         var allow: [String] = []
     }
 
-    /// The maximum page size of a listing.
-    static let listMax = ActorSearch.limitMax
-
     package init(method: String, uri: String) throws(Refusal) {
         let parts = uri.utf8.split(
             separator: UInt8(ascii: "?"), maxSplits: 1, omittingEmptySubsequences: false
         ).map(Substring.init)
-        let path = parts[0]
+        let (path, query) = (parts[0], parts.count > 1 ? parts[1] : "")
         guard path.first == "/" else { throw Refusal(error: .badRequest("the path must begin with /")) }
         let segments = Self.segments(of: path, method)
         // Convert to `String`, which is compared by bytes. `Substring` is compared by characters.
         switch (String(segments[0]), segments.count) {
-        case ("healthz", 1): self = try Self.readOnly(.health, method)
-        case ("readyz", 1): self = try Self.readOnly(.readiness, method)
-        case ("status", 1): self = try Self.readOnly(.status, method)
-        case ("metrics", 1): self = try Self.readOnly(.metrics, method)
-        case ("connect", 1): self = try Self.readOnly(.connect, method)
-        case ("whoami", 1): self = try Self.readOnly(.whoami, method)
         case ("webhooks", 3):
             guard let kind = segments[1].percentDecoded, let name = segments[2].percentDecoded else {
                 throw Self.nothing
             }
             self = .webhook(kind: kind, name: name)
-        case ("mcp", 1):
-            guard method == "POST" else { throw Self.notAllowed(method, ["POST"]) }
-            self = .mcp
         case ("api", 2): self = try Self.readOnly(.document("/" + segments.joined(separator: "/")), method)
         case ("actors", 1) where method == "POST" && parts.count > 1:
             self = try Self.parseBulkCommand(query: parts[1])
         case ("actors", 1):
-            self = try Self.readOnly(.search(Self.search(query: parts.count > 1 ? parts[1] : "")), method)
-        case ("actors", 2):
-            self = try Self.readOnly(Self.parseActorsRoute(segments[1], parts.dropFirst().first), method)
+            self = try Self.readOnly(.search(Self.search(query: query)), method)
+        case ("actors", 2) where segments[1] == "count":
+            self = try Self.readOnly(.search(Self.search(query: query, isCount: true)), method)
         case ("actors", 3...):
-            let target = ActorRouteParser(method: method, query: parts.count > 1 ? parts[1] : "")
+            let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV1Path(kind: segments[1], segments[2...])
         case ("v2", 4...) where segments[1] == "actors":
-            let target = ActorRouteParser(method: method, query: parts.count > 1 ? parts[1] : "")
+            let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV2Path(kind: segments[2], key: segments[3], segments[4...])
-        case ("access", 1...2): self = .access(try Self.access(segments.dropFirst(), method))
+        case ("access", 2):
+            guard let name = segments[1].percentDecoded?.nonEmpty else { throw Self.nothing }
+            self = try Self.choose(["DELETE": .access(.revoke(name))], method)
         case ("limits", _):
-            self = .limits(try LimitRoute(method: method, path: path, query: parts.count > 1 ? parts[1] : ""))
+            self = .limits(try LimitRoute(method: method, path: path, query: query))
         case ("backup", 2...3): self = .backup(try Self.backup(segments.dropFirst(), method))
-        case ("audit", 1): self = try Self.readOnly(.audit(limit: Self.limit(parts, default: 100)), method)
-        case ("busiest", 1): self = try Self.readOnly(.busiest(limit: Self.limit(parts, default: 10)), method)
+        case ("audit", 1): self = try Self.readOnly(.audit(limit: Self.limit(query, default: 100)), method)
+        case ("busiest", 1): self = try Self.readOnly(.busiest(limit: Self.limit(query, default: 10)), method)
         case ("cluster", 2) where segments[1] == "map":
-            let query = parts.count > 1 ? parts[1] : ""
-            self = try Self.readOnly(.cluster(try Self.map(query: query)), method)
-        case ("cluster", 1...3): self = .cluster(try Self.cluster(segments.dropFirst(), method))
-        default:
-            guard InspectorPage.all[String(path)] != nil else { throw Self.nothing }
+            self = try Self.readOnly(
+                .cluster(.map(after: Self.integer("after", query), waitMillis: 0)), method)
+        case ("cluster", 3) where segments[1] == "tokens" && !segments[2].isEmpty:
+            self = try Self.choose(["DELETE": .cluster(.revokeToken(String(segments[2])))], method)
+        case _ where InspectorPage.all[String(path)] != nil:
             self = try Self.readOnly(.page(String(path)), method)
+        default: self = try Self.choose(Self.fixed[segments.joined(separator: "/")] ?? [:], method)
         }
+    }
+
+    /// The routes without parameters, by path and method.
+    private static let fixed: [String: [String: HTTPRoute]] = [
+        "healthz": ["GET": .health], "readyz": ["GET": .readiness], "status": ["GET": .status],
+        "metrics": ["GET": .metrics], "connect": ["GET": .connect], "whoami": ["GET": .whoami],
+        "mcp": ["POST": .mcp], "actors/attributes": ["GET": .attributes],
+        "access": ["GET": .access(.list), "POST": .access(.create)], "cluster": ["GET": .cluster(.describe)],
+        "cluster/nodes": ["GET": .cluster(.nodes)], "cluster/partitions": ["GET": .cluster(.partitions)],
+        "cluster/tokens": ["GET": .cluster(.tokens), "POST": .cluster(.createToken)],
+        "cluster/init": ["POST": .cluster(.initialize)], "cluster/join": ["POST": .cluster(.join)],
+        "cluster/admit": ["POST": .cluster(.admit)], "cluster/down": ["POST": .cluster(.down)],
+        "cluster/promote": ["POST": .cluster(.promote)], "cluster/move": ["POST": .cluster(.move)],
+        "cluster/drain": ["POST": .cluster(.drain)], "cluster/leave": ["POST": .cluster(.leave)],
+        "cluster/settings": ["POST": .cluster(.settings)], "cluster/upgrade": ["POST": .cluster(.upgrade)],
+    ]
+
+    /// Selects one of the routes of a path by the request's method.
+    static func choose<Route>(_ routes: [String: Route], _ method: String) throws(Refusal) -> Route {
+        if let route = routes[method == "HEAD" ? "GET" : method] { return route }
+        let allow = ["GET", "HEAD", "POST", "PUT", "DELETE"].filter {
+            routes[$0 == "HEAD" ? "GET" : $0] != nil
+        }
+        throw allow.isEmpty ? nothing : notAllowed(method, allow)
     }
 
     /// Whether the route needs no token and accepts any host, because it reveals nothing or authenticates
@@ -114,13 +129,23 @@ package enum HTTPRoute: Hashable {
         }
     }
 
-    /// Parses the `limit` query parameter. `parts` contains the URI's path and, optionally, its query.
-    private static func limit(_ parts: [Substring], default standard: Int) throws(Refusal) -> Int {
-        let limit = parts.count > 1 ? parts[1].split(separator: "&").first { $0.hasPrefix("limit=") } : nil
-        guard let number = limit.map({ Int($0.dropFirst(6)) }) ?? standard, 1...listMax ~= number else {
-            throw Refusal(error: .validation("limit must be between 1 and \(listMax)", field: "limit"))
+    /// The parameters of a query. The first value of each name counts.
+    static func parameters(_ query: Substring) -> [String: String] {
+        query.split(separator: "&").reversed().reduce(into: [:]) { values, pair in
+            let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            if sides.count == 2 { values[String(sides[0])] = sides[1].percentDecoded ?? String(sides[1]) }
         }
-        return number
+    }
+
+    private static func integer(
+        _ name: String, _ query: Substring, in range: ClosedRange<UInt64>? = nil
+    ) throws(Refusal) -> UInt64? {
+        let arguments = OperationArguments(.null, texts: parameters(query))
+        do { return try arguments.integer(name, in: range) } catch { throw Refusal(error: error) }
+    }
+
+    static func limit(_ query: Substring, default standard: UInt64) throws(Refusal) -> Int {
+        Int(try integer("limit", query, in: 1...UInt64(ActorSearch.limitMax)) ?? standard)
     }
 
     /// Splits a path. A trailing slash is ignored, except in a key, whose parts may be empty.
@@ -143,18 +168,6 @@ package enum HTTPRoute: Hashable {
     static let nothing = Refusal(
         error: ActorError(.routeNotFound, "no route matches this path"))
 
-    /// Parses the `after` parameter, which is a version of the partition map.
-    private static func map(query: Substring) throws(Refusal) -> ClusterOperation {
-        var after: UInt64?
-        for pair in query.split(separator: "&") where pair.hasPrefix("after=") {
-            guard let version = UInt64(pair.dropFirst(6)) else {
-                throw Refusal(error: .validation("after must be an integer", field: "after"))
-            }
-            after = version
-        }
-        return .map(after: after, waitMillis: 0)
-    }
-
     /// Parses the path after `/backup`.
     private static func backup(
         _ segments: ArraySlice<Substring>, _ method: String
@@ -170,48 +183,8 @@ package enum HTTPRoute: Hashable {
         return .read(PartitionID(rawValue: partition), piece: Int(piece))
     }
 
-    /// Parses the path after `/access`.
-    private static func access(
-        _ segments: ArraySlice<Substring>, _ method: String
-    ) throws(Refusal) -> AccessOperation {
-        if let segment = segments.first {
-            guard let name = percentDecoded(segment), !name.isEmpty else { throw nothing }
-            guard method == "DELETE" else { throw notAllowed(method, ["DELETE"]) }
-            return .revoke(name)
-        }
-        switch method {
-        case "GET", "HEAD": return .list
-        case "POST": return .create
-        default: throw notAllowed(method, ["GET", "HEAD", "POST"])
-        }
-    }
-
-    /// Parses the path after `/cluster`.
-    private static func cluster(
-        _ segments: ArraySlice<Substring>, _ method: String
-    ) throws(Refusal) -> ClusterOperation {
-        let name = segments.first ?? ""
-        guard segments.isEmpty || !name.isEmpty else { throw nothing }
-        if segments.count == 2 {
-            guard name == "tokens", let id = segments.last, !id.isEmpty else { throw nothing }
-            guard method == "DELETE" else { throw notAllowed(method, ["DELETE"]) }
-            return .revokeToken(String(id))
-        }
-        let (read, change) = (ClusterOperation.reading(name), ClusterOperation.changing(name))
-        let operation: ClusterOperation? =
-            switch method {
-            case "GET", "HEAD": read
-            case "POST": change
-            default: nil
-            }
-        if let operation { return operation }
-        let allow = (read == nil ? [] : ["GET", "HEAD"]) + (change == nil ? [] : ["POST"])
-        throw allow.isEmpty ? nothing : notAllowed(method, allow)
-    }
-
     private static func readOnly(_ route: HTTPRoute, _ method: String) throws(Refusal) -> HTTPRoute {
-        guard ["GET", "HEAD"].contains(method) else { throw notAllowed(method, ["GET", "HEAD"]) }
-        return route
+        try choose(["GET": route], method)
     }
 
     static func notAllowed(_ method: String, _ allow: [String]) -> Refusal {
@@ -220,16 +193,6 @@ package enum HTTPRoute: Hashable {
                 .methodNotAllowed, "this path does not support \(method.prefix(20))",
                 metadata: ["allow": allow.joined(separator: ", ")]),
             allow: allow)
-    }
-
-    /// Parses `/actors/count` and `/actors/attributes`.
-    private static func parseActorsRoute(_ name: Substring, _ query: Substring?) throws(Refusal) -> HTTPRoute
-    {
-        switch name {
-        case "count": .search(try search(query: query ?? "", isCount: true))
-        case "attributes": .attributes
-        default: throw nothing
-        }
     }
 
     private static func search(
@@ -267,33 +230,4 @@ package enum HTTPRoute: Hashable {
 
     /// Returns `nil` for an invalid escape or invalid UTF-8.
     static func percentDecoded(_ segment: Substring) -> String? { segment.percentDecoded }
-}
-
-extension ClusterOperation {
-    fileprivate static func reading(_ name: Substring) -> ClusterOperation? {
-        switch name {
-        case "": .describe
-        case "nodes": .nodes
-        case "partitions": .partitions
-        case "tokens": .tokens
-        default: nil
-        }
-    }
-
-    fileprivate static func changing(_ name: Substring) -> ClusterOperation? {
-        switch name {
-        case "init": .initialize
-        case "join": .join
-        case "tokens": .createToken
-        case "admit": .admit
-        case "down": .down
-        case "promote": .promote
-        case "move": .move
-        case "drain": .drain
-        case "leave": .leave
-        case "settings": .settings
-        case "upgrade": .upgrade
-        default: nil
-        }
-    }
 }

@@ -12,42 +12,30 @@ package enum LimitRoute: Hashable, Sendable {
     init(method: String, path: Substring, query: Substring) throws(HTTPRoute.Refusal) {
         let key = Substring(path.utf8.dropFirst("/limits/".utf8.count))
         guard !key.isEmpty else {
-            guard method == "GET" || method == "HEAD" else {
-                throw HTTPRoute.notAllowed(method, ["GET", "HEAD"])
-            }
-            self = try Self.list(query)
+            self = try HTTPRoute.choose(["GET": Self.list(query)], method)
             return
         }
         let address = try Self.address(key, field: "key")
-        switch method {
-        case "GET", "HEAD": self = .show(address)
-        case "POST": self = .override(address)
-        case "DELETE": self = .reset(address)
-        default: throw HTTPRoute.notAllowed(method, ["GET", "HEAD", "POST", "DELETE"])
-        }
+        let routes: [String: Self] = [
+            "GET": .show(address), "POST": .override(address), "DELETE": .reset(address),
+        ]
+        self = try HTTPRoute.choose(routes, method)
     }
 
     private static func list(_ query: Substring) throws(HTTPRoute.Refusal) -> LimitRoute {
-        var (after, limit) = (ActorAddress?.none, 100)
+        var after: ActorAddress?
         for pair in query.split(separator: "&") {
             let name = pair.prefix { $0 != "=" }
             let value = pair.dropFirst(name.count + 1)
             switch name {
             case "after": after = value.isEmpty ? nil : try address(value, field: "after")
-            case "limit":
-                guard let number = Int(value), 1...HTTPRoute.listMax ~= number else {
-                    throw .init(
-                        error: .validation("limit must be between 1 and \(HTTPRoute.listMax)", field: "limit")
-                    )
-                }
-                limit = number
-            case "access_token": continue
+            case "limit", "access_token": continue
             default:
                 throw .init(
                     error: .badRequest("unknown parameter \"\(name.prefix(40))\"; expected after or limit"))
             }
         }
-        return .list(after: after, limit: limit)
+        return .list(after: after, limit: try HTTPRoute.limit(query, default: 100))
     }
 
     private static func address(_ text: Substring, field: String) throws(HTTPRoute.Refusal) -> ActorAddress {

@@ -120,12 +120,10 @@ public struct ActorFilter: Hashable, Sendable {
     }
 
     /// Reduces a description to the address and `fields`. An empty set keeps all fields.
-    package static func cut(_ description: Payload, to fields: Set<String>) throws(ActorError) -> Payload {
-        fields.isEmpty ? description : try ListedActor(description).cut(to: shown(fields))
-    }
-
-    private static func shown(_ fields: Set<String>) -> [String] {
-        ["kind", "key"] + fieldNames.filter(fields.contains)
+    package static func cut(_ description: Payload, to fields: Set<String>) -> Payload {
+        fields.isEmpty
+            ? description
+            : .object(description.members(["kind", "key"] + fieldNames.filter(fields.contains)))
     }
 
     /// Returns up to `limit` matching actors of a page, with the cursor for the next page. `now` is in
@@ -133,30 +131,24 @@ public struct ActorFilter: Hashable, Sendable {
     package func pick(from document: Payload, limit: Int, now: UInt64) throws(ActorError) -> ActorPage {
         // Formatted times have a fixed width, so they sort chronologically.
         let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
-            JSONText.text(ofTime: now - min(now / 1_000_000, $0) * 1_000_000) ?? ""
+            (now - min(now / 1_000_000, $0) * 1_000_000).instant.text ?? ""
         }
-        let shown = Self.shown(fields)
-        let page = try ActorPage.split(document)
-        var found = ActorPage()
-        found.olderSeconds = olderSeconds
-        var rest = page.descriptions[...]
-        var last: ListedActor?
-        while found.actors.count < limit, let description = rest.popFirst() {
-            let actor = try ListedActor(description)
-            last = actor
-            guard !leavesOut || matches(actor, latest: latest) else { continue }
-            found.actors.append((try actor.address, fields.isEmpty ? description : actor.cut(to: shown)))
+        let page = try ActorPage(document)
+        var (found, rest) = (ActorPage(), page.actors[...])
+        while found.actors.count < limit, let (address, description) = rest.popFirst() {
+            found.next = SearchPosition(address: address)
+            guard !leavesOut || matches(description["run"], latest: latest) else { continue }
+            found.actors.append((address, Self.cut(description, to: fields)))
         }
-        found.hasMore = page.hasMore || !rest.isEmpty
-        if found.hasMore, let last { found.next = SearchPosition(address: try last.address) }
+        (found.hasMore, found.olderSeconds) = (page.hasMore || !rest.isEmpty, olderSeconds)
+        if !found.hasMore { found.next = nil }
         return found
     }
 
     /// `latest` is the latest time at which the run may have entered its status.
-    private func matches(_ actor: ListedActor, latest: String?) -> Bool {
-        let run = actor.run
-        guard statuses.isEmpty || run.status.map(statuses.contains) == true else { return false }
+    private func matches(_ run: Payload?, latest: String?) -> Bool {
+        guard statuses.isEmpty || run?["status"]?.string.map(statuses.contains) == true else { return false }
         guard let latest else { return true }
-        return run.since.map { $0 <= latest } ?? false
+        return run?["since"]?.string.map { $0 <= latest } ?? false
     }
 }

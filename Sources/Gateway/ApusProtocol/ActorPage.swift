@@ -19,21 +19,18 @@ package struct ActorPage {
     /// Parses an unfiltered page from a host.
     /// - Throws: `internalError` if the page is malformed.
     package init(_ document: Payload) throws(ActorError) {
-        let page = try Self.split(document)
-        hasMore = page.hasMore
-        for description in page.descriptions {
-            actors.append((try ListedActor(description).address, description))
+        let page = document.members
+        guard let descriptions = page?["actors"]?.elements, let more = page?["more"]?.boolean else {
+            throw .internalError
         }
-    }
-
-    /// Splits a host's page into actor descriptions without parsing them.
-    static func split(_ document: Payload) throws(ActorError) -> (descriptions: [Payload], hasMore: Bool) {
-        let bytes = document.bytes
-        guard let members = try? JSONSlice.members(of: bytes.span), let list = members["actors"],
-            let hasMore = members["more"]?.boolean(in: bytes.span),
-            let places = try? JSONScanner.elements(bytes.span, in: list.place)
-        else { throw .internalError }
-        return (places.map { JSONSlice(place: $0).payload(in: bytes.span) }, hasMore)
+        hasMore = more
+        for description in descriptions {
+            guard let members = description.members, let kind = members["kind"]?.string,
+                let key = members["key"]?.strings,
+                let address = try? ActorAddress(kind: ActorKind(kind), key: ActorKey(key))
+            else { throw .internalError }
+            actors.append((address, description))
+        }
     }
 
     /// Merges disjoint pages and keeps the first `limit` actors.
@@ -47,19 +44,10 @@ package struct ActorPage {
     }
 
     package var document: Payload {
-        var json = JSONText()
-        json.object { json in
-            json.member("actors") { json in
-                json.array { json in
-                    for actor in actors { json.element { $0.raw(actor.description.bytes) } }
-                }
-            }
-            json.member("more") { $0.raw(hasMore ? "true" : "false") }
-            if let next { json.member("next") { $0.string(next.description) } }
-            if let olderSeconds { json.member("olderSeconds") { $0.raw("\(olderSeconds)") } }
-            if isIndexed { json.member("indexed") { $0.raw("true") } }
-            if unindexed > 0 { json.member("unindexed") { $0.raw("\(unindexed)") } }
-        }
-        return Payload(json.bytes)
+        .object([
+            "actors": actors.map(\.description.verbatim), "more": hasMore, "next": next?.description,
+            "olderSeconds": olderSeconds, "indexed": isIndexed.ifTrue,
+            "unindexed": unindexed > 0 ? unindexed : nil,
+        ])
     }
 }

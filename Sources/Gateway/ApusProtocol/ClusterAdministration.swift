@@ -36,11 +36,6 @@ package struct NoCluster: ClusterAdministration {
         guard operation == .describe else {
             throw ActorError(.notClustered, Self.sentence)
         }
-        var text = JSONText()
-        text.object {
-            $0.member("member") { $0.raw("false") }
-            $0.member("message") { $0.string(Self.sentence) }
-        }
-        return Payload(text.bytes)
+        return Payload(encoding: ClusterDocument(member: false, message: Self.sentence))
     }
 }

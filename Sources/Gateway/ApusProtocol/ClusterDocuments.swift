@@ -54,56 +54,32 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
 
 /// `GET /cluster/nodes`.
 package struct NodesDocument: Hashable, Sendable, Codable {
-    package struct Node: Hashable, Sendable, Codable {
-        package var node: UInt64
+    package struct Node: WireDocument {
+        package var node: UInt64 = 0
         /// `joining`, `up` or `down`; `unknown` if the responding node cannot confirm its map.
-        package var state: String
-        package var draining: Bool
-        package var since: String
-        package var zone: String
-        package var weight: Int
-        package var meshAddress: String
-        package var clientAddress: String
-        package var store: String
-        package var incarnation: UInt32
+        package var state: String = ""
+        package var draining: Bool = false
+        package var since: String = ""
+        package var zone: String = ""
+        package var weight: Int = 0
+        package var meshAddress: String = ""
+        package var clientAddress: String = ""
+        package var store: String = ""
+        package var incarnation: UInt32 = 0
         /// `voter`, `learner`, or absent.
         package var consensus: String?
         /// The number of partitions that the node owns. `inSync` counts the node's in-sync replicas, and
         /// `learns` counts its replicas that are still catching up.
-        package var owns: Int
-        package var inSync: Int
-        package var learns: Int
+        package var owns: Int = 0
+        package var inSync: Int = 0
+        package var learns: Int = 0
         /// The responding node's view of this node: `alive`, `suspect`, `unreachable`, `left` or `self`.
         /// Absent if unknown. This is only a hint; `state` is authoritative.
         package var gossip: String?
         package var gossipSince: String?
         /// The node's self-reported health score, from 0 (healthy) to 8. Absent if unknown.
         package var health: UInt8?
-
-        package init(
-            node: UInt64, state: String, draining: Bool, since: String, zone: String, weight: Int,
-            meshAddress: String, clientAddress: String, store: String, incarnation: UInt32,
-            consensus: String?, owns: Int, inSync: Int, learns: Int, gossip: String? = nil,
-            gossipSince: String? = nil, health: UInt8? = nil
-        ) {
-            self.node = node
-            self.state = state
-            self.draining = draining
-            self.since = since
-            self.zone = zone
-            self.weight = weight
-            self.meshAddress = meshAddress
-            self.clientAddress = clientAddress
-            self.store = store
-            self.incarnation = incarnation
-            self.consensus = consensus
-            self.owns = owns
-            self.inSync = inSync
-            self.learns = learns
-            self.gossip = gossip
-            self.gossipSince = gossipSince
-            self.health = health
-        }
+        package init() {}
     }
 
     package var nodes: [Node]
@@ -113,33 +89,20 @@ package struct NodesDocument: Hashable, Sendable, Codable {
 
 /// `GET /cluster/partitions`.
 package struct PartitionsDocument: Hashable, Sendable, Codable {
-    package struct Partition: Hashable, Sendable, Codable {
-        package var partition: UInt32
+    package struct Partition: WireDocument {
+        package var partition: UInt32 = 0
         /// The most severe applicable state: `ok`, `atRisk`, `unowned` or `offline`. It is `unknown` if the
         /// responding node cannot confirm its map.
-        package var state: String
-        package var epoch: UInt64
+        package var state: String = ""
+        package var epoch: UInt64 = 0
         package var owner: UInt64?
-        package var inSync: [UInt64]
-        package var learners: [UInt64]
+        package var inSync: [UInt64] = []
+        package var learners: [UInt64] = []
         /// The nodes that should have replicas, with the preferred owner first.
-        package var targets: [UInt64]
+        package var targets: [UInt64] = []
         /// The number of times that an operator has accepted data loss.
-        package var dataLossGeneration: UInt32
-
-        package init(
-            partition: UInt32, state: String, epoch: UInt64, owner: UInt64?, inSync: [UInt64],
-            learners: [UInt64], targets: [UInt64], dataLossGeneration: UInt32
-        ) {
-            self.partition = partition
-            self.state = state
-            self.epoch = epoch
-            self.owner = owner
-            self.inSync = inSync
-            self.learners = learners
-            self.targets = targets
-            self.dataLossGeneration = dataLossGeneration
-        }
+        package var dataLossGeneration: UInt32 = 0
+        package init() {}
     }
 
     package var partitions: [Partition]

@@ -58,22 +58,17 @@ package struct LimitRule: Hashable, Sendable {
 
     // MARK: JSON
 
-    /// Writes `concurrency`, `rate` and `periodSeconds` into an open object.
-    package func writeMembers(to json: inout JSONText) {
-        if let concurrency { json.member("concurrency") { $0.raw("\(concurrency)") } }
-        guard let rate else { return }
-        let (seconds, rest) = rate.periodMicros.quotientAndRemainder(dividingBy: 1_000_000)
-        json.member("rate") { $0.raw("\(rate.count)") }
-        json.member("periodSeconds") {
-            $0.raw(rest == 0 ? "\(seconds)" : "\(Double(rate.periodMicros) / 1e6)")
+    package var document: LimitDocument.Rule {
+        LimitDocument.Rule {
+            ($0.concurrency, $0.rate) = (concurrency, rate?.count)
+            $0.periodSeconds = rate.map { Double($0.periodMicros) / 1e6 }
         }
     }
 
     /// Reads the body of `POST /limits/{key}`.
     package init(document: Payload) throws(ActorError) {
-        let bytes = document.bytes
         let expected = "expected an object with \"concurrency\", or with \"rate\" and \"periodSeconds\""
-        guard let members = try? JSONSlice.members(of: bytes.span), !members.isEmpty else {
+        guard let members = try? document.allMembers(), !members.isEmpty else {
             throw .validation(expected, field: "body")
         }
         for name in members.keys.sorted() where !["concurrency", "rate", "periodSeconds"].contains(name) {
@@ -81,13 +76,13 @@ package struct LimitRule: Hashable, Sendable {
         }
         func count(_ name: String) throws(ActorError) -> UInt64? {
             guard let member = members[name] else { return nil }
-            guard let count = member.integer(in: bytes.span), count <= Self.countMax else {
+            guard let count = member.integer, count <= Self.countMax else {
                 throw .validation("\(name) must be an integer from 0 to \(Self.countMax)", field: name)
             }
             return count
         }
         concurrency = try count("concurrency")
-        let period = members["periodSeconds"]?.payload(in: bytes.span).text
+        let period = members["periodSeconds"]?.text
         guard let count = try count("rate") else {
             if period != nil { throw .validation("periodSeconds requires rate", field: "rate") }
             return

@@ -16,7 +16,8 @@ package struct LoadDocument: Hashable, Sendable, Codable {
 
         package init(partition: UInt32, node: UInt64, requests: Double, records: Double, bytes: Double) {
             (self.partition, self.node) = (partition, node)
-            (requestsPerSecond, recordsPerSecond, bytesPerSecond) = (requests, records, bytes)
+            let rates = [requests, records, bytes].map { ($0 * 100).rounded() / 100 }
+            (requestsPerSecond, recordsPerSecond, bytesPerSecond) = (rates[0], rates[1], rates[2])
         }
 
         /// The sort key.
@@ -37,37 +38,5 @@ package struct LoadDocument: Hashable, Sendable, Codable {
         }
         actors = busiest(documents.flatMap(\.actors))
         partitions = busiest(documents.flatMap(\.partitions))
-    }
-
-    package var payload: Payload {
-        var json = JSONText()
-        json.object { json in
-            for (name, entries) in [("actors", actors), ("partitions", partitions)] {
-                json.member(name) { json in
-                    json.array { json in for entry in entries { json.element(entry.write) } }
-                }
-            }
-        }
-        return Payload(json.bytes)
-    }
-}
-
-extension LoadDocument.Entry {
-    fileprivate func write(to json: inout JSONText) {
-        json.object { json in
-            if let kind, let key {
-                json.member("kind") { $0.string(kind) }
-                json.member("key") { json in
-                    json.array { json in for part in key { json.element { $0.string(part) } } }
-                }
-            }
-            json.member("partition") { $0.raw(String(partition)) }
-            json.member("node") { $0.raw(String(node)) }
-            let rates = [
-                ("requestsPerSecond", requestsPerSecond), ("recordsPerSecond", recordsPerSecond),
-                ("bytesPerSecond", bytesPerSecond),
-            ]
-            for (name, rate) in rates { json.member(name) { $0.raw("\((rate * 100).rounded() / 100)") } }
-        }
     }
 }

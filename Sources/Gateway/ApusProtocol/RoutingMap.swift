@@ -65,131 +65,64 @@ package struct RoutingMap: Hashable, Sendable {
 extension RoutingMap {
     /// The JSON text.
     package func encoded() -> Payload {
-        var text = JSONText()
-        text.object { text in
-            text.member("cluster") { $0.string(cluster.description) }
-            text.member("node") { $0.raw(String(teller.rawValue)) }
-            text.member("version") { $0.raw(String(version)) }
-            text.member("partitions") { $0.raw(String(ring.partitionCount)) }
-            text.member("seed") { $0.raw("[\"\(Self.hex(ring.seed.0))\",\"\(Self.hex(ring.seed.1))\"]") }
-            text.member("nodes") { text in
-                text.array { text in
-                    for node in nodes {
-                        text.element { text in
-                            text.array { text in
-                                text.element { $0.raw(String(node.node.rawValue)) }
-                                text.element { $0.string(node.address) }
-                            }
-                        }
-                    }
-                }
-            }
-            text.member("entries") { text in
-                text.array { text in
-                    for entry in entries {
-                        let owner = entry.owner?.rawValue ?? 0
-                        text.element {
-                            $0.raw(
-                                "[\(entry.partition.rawValue),\(entry.epoch.rawValue),\(entry.revision),"
-                                    + "\(owner)]")
-                        }
-                    }
-                }
-            }
+        let seed = [ring.seed.0, ring.seed.1].map { $0.hexadecimal(digits: 16) }
+        let addresses: [JSONValue] = nodes.map {
+            [.integer(Int64(clamping: $0.node.rawValue)), .string($0.address)]
         }
-        return Payload(text.bytes)
-    }
-
-    private static func hex(_ word: UInt64) -> String {
-        let digits = String(word, radix: 16)
-        return String(repeating: "0", count: 16 - digits.count) + digits
+        let rows: [[UInt64]] = entries.map {
+            [UInt64($0.partition.rawValue), $0.epoch.rawValue, $0.revision, $0.owner?.rawValue ?? 0]
+        }
+        return .object([
+            "cluster": cluster.description, "node": teller.rawValue, "version": version,
+            "partitions": ring.partitionCount, "seed": seed, "nodes": addresses, "entries": rows,
+        ])
     }
 
     /// Decodes a map and ignores unknown members. Never traps on malformed input.
     package static func decode(_ payload: Payload) throws(FrameError) -> RoutingMap {
-        let bytes = payload.bytes.span
-        let members: [String: JSONSlice]
-        do throws(JSONError) { members = try JSONSlice.members(of: bytes) } catch {
-            throw .malformed(error)
-        }
-        func member(_ name: String) throws(FrameError) -> JSONSlice {
-            guard let slice = members[name] else { throw .field(name) }
-            return slice
-        }
-        func number(_ name: String) throws(FrameError) -> UInt64 {
-            guard let value = try member(name).integer(in: payload.bytes.span) else { throw .field(name) }
+        let members: [String: Payload]
+        do { members = try payload.allMembers() } catch { throw .malformed(error) }
+        func member<Value>(_ name: String, _ read: (Payload) -> Value?) throws(FrameError) -> Value {
+            guard let value = members[name].flatMap(read) else { throw .field(name) }
             return value
         }
-        guard let cluster = try member("cluster").string(in: bytes).flatMap({ ClusterID($0) }) else {
-            throw .field("cluster")
+        func rows<Row>(_ name: String, limit: Int, _ read: ([Payload]) -> Row?) throws(FrameError) -> [Row] {
+            let all = try member(name, \.elements)
+            let rows = all.prefix(limit).compactMap { $0.elements.flatMap(read) }
+            guard rows.count == all.count else { throw .field(name) }
+            return rows
         }
-        guard let seeds = try member("seed").strings(in: bytes), seeds.count == 2,
-            let seed = words(seeds), let count = Int(exactly: try number("partitions")),
-            let ring = HashRing(partitionCount: count, seed: seed)
-        else { throw .field("seed") }
-        let teller = try number("node")
-        guard teller > 0 else { throw .field("node") }
+        let cluster = try member("cluster") { $0.string.flatMap { ClusterID($0) } }
+        let seed = try member("seed") { $0.strings.flatMap(words) }
+        let count = Int(try member("partitions", \.integer))
+        guard let ring = HashRing(partitionCount: count, seed: seed) else { throw .field("seed") }
+        let (teller, version) = try (member("node", nodeID), member("version", \.integer))
+        let nodes: [Node] = try rows("nodes", limit: nodesMax) { row in
+            guard row.count == 2, let address = row[1].string, address.utf8.count <= addressBytesMax else {
+                return nil
+            }
+            return nodeID(row[0]).map { Node(node: $0, address: address) }
+        }
+        let entries: [Entry] = try rows("entries", limit: count) { row in
+            let numbers = row.compactMap(\.integer)
+            guard row.count == 4, numbers.count == 4, numbers[0] < count else { return nil }
+            return Entry(
+                partition: PartitionID(Int(numbers[0])), epoch: Epoch(rawValue: numbers[1]),
+                revision: numbers[2], owner: nodeID(row[3]))
+        }
         return RoutingMap(
-            cluster: cluster, teller: NodeID(rawValue: teller), version: try number("version"), ring: ring,
-            nodes: try nodes(bytes, member("nodes")), entries: try entries(bytes, member("entries"), ring))
+            cluster: cluster, teller: teller, version: version, ring: ring, nodes: nodes, entries: entries)
+    }
+
+    private static func nodeID(_ json: Payload) -> NodeID? {
+        json.integer.flatMap { $0 > 0 ? NodeID(rawValue: $0) : nil }
     }
 
     private static func words(_ texts: [String]) -> (UInt64, UInt64)? {
-        guard texts.allSatisfy({ $0.utf8.count == 16 && $0.utf8.first != UInt8(ascii: "+") }),
+        guard texts.count == 2,
+            texts.allSatisfy({ $0.utf8.count == 16 && $0.utf8.first != UInt8(ascii: "+") }),
             let first = UInt64(texts[0], radix: 16), let second = UInt64(texts[1], radix: 16)
         else { return nil }
         return (first, second)
-    }
-
-    private static func nodes(
-        _ bytes: borrowing Span<UInt8>, _ slice: JSONSlice
-    ) throws(FrameError) -> [Node] {
-        let rows = try rows(bytes, slice, "nodes", limit: nodesMax)
-        var nodes: [Node] = []
-        nodes.reserveCapacity(rows.count)
-        for row in rows {
-            guard row.count == 2, let number = row[0].integer(in: bytes), number > 0,
-                let address = row[1].string(in: bytes), address.utf8.count <= addressBytesMax
-            else { throw .field("nodes") }
-            nodes.append(Node(node: NodeID(rawValue: number), address: address))
-        }
-        return nodes
-    }
-
-    private static func entries(
-        _ bytes: borrowing Span<UInt8>, _ slice: JSONSlice, _ ring: HashRing
-    ) throws(FrameError) -> [Entry] {
-        let rows = try rows(bytes, slice, "entries", limit: ring.partitionCount)
-        var entries: [Entry] = []
-        entries.reserveCapacity(rows.count)
-        for row in rows {
-            let numbers = row.compactMap { $0.integer(in: bytes) }
-            guard row.count == 4, numbers.count == 4, numbers[0] < UInt64(ring.partitionCount) else {
-                throw .field("entries")
-            }
-            entries.append(
-                Entry(
-                    partition: PartitionID(Int(numbers[0])), epoch: Epoch(rawValue: numbers[1]),
-                    revision: numbers[2], owner: numbers[3] == 0 ? nil : NodeID(rawValue: numbers[3])))
-        }
-        return entries
-    }
-
-    /// Parses an array of at most `limit` arrays.
-    private static func rows(
-        _ bytes: borrowing Span<UInt8>, _ slice: JSONSlice, _ name: String, limit: Int
-    ) throws(FrameError) -> [[JSONSlice]] {
-        do throws(JSONError) {
-            let places = try JSONScanner.elements(bytes, in: slice.place)
-            guard places.count <= limit else {
-                throw JSONError(reason: .syntax, offset: slice.place.lowerBound)
-            }
-            var rows: [[JSONSlice]] = []
-            rows.reserveCapacity(places.count)
-            for place in places {
-                rows.append(try JSONScanner.elements(bytes, in: place).map { JSONSlice(place: $0) })
-            }
-            return rows
-        } catch { throw .field(name) }
     }
 }

@@ -1,11 +1,12 @@
 import ApusBase
 
-/// A page of actors with only their runs. State is not decoded, so one actor's state cannot fail the page.
+/// A page of actors with their runs or schedules. State is not decoded, so it cannot fail the page.
 package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
     package struct Actor: Decodable, Sendable {
-        private var kind: String
-        private var key: [String]
+        package var kind: String
+        package var key: [String]
         package var run: Run?
+        package var schedules: [ScheduleDocument]?
 
         package var address: ActorAddress {
             get throws { try ActorAddress(kind: ActorKind(kind), key: ActorKey(key)) }

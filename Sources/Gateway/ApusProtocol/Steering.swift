@@ -149,7 +149,7 @@ extension Steering {
 }
 
 /// The result of a management command.
-public struct SteeringOutcome: Hashable, Sendable {
+public struct SteeringOutcome: Codable, Hashable, Sendable {
     /// Whether the command changed anything.
     public var changed: Bool
     /// A human-readable description of the change, or of the reason why nothing changed.
@@ -162,7 +162,7 @@ public struct SteeringOutcome: Hashable, Sendable {
     }
 
     /// The JSON form: `{"changed": …, "detail": …}`.
-    public var document: Payload { .object(["changed": changed, "detail": detail]) }
+    public var document: Payload { Payload(encoding: self) }
 
     /// Parses the JSON form. Returns `nil` if it is malformed.
     public init?(_ document: Payload) {

@@ -108,69 +108,38 @@ package struct LoadReport: Sendable {
     // MARK: JSON
 
     package var json: [UInt8] {
-        var json = JSONText()
-        json.object { json in
-            json.member("name") { $0.string(model.name) }
-            json.member("seed") { $0.string(String(settings.seed)) }
-            json.numbers([
-                ("actors", settings.actors), ("inFlight", settings.inFlight), ("calls", model.calls),
-                ("acknowledged", model.acknowledged), ("errors", model.refused), ("unknown", model.unknown),
-                ("halted", model.halted),
-                ("lost", verdict.lost), ("doubled", verdict.doubled), ("early", verdict.early),
-                ("contradictions", verdict.contradictions), ("undecided", verdict.undecided),
-                ("countersRead", model.counters.countersJudged),
-                ("totalAcknowledged", model.counters.acknowledgedTotal),
-                ("totalFound", model.counters.foundTotal),
-                ("latencyMicrosP50", latencies[0]), ("latencyMicrosP99", latencies[1]),
-                ("latencyMicrosMax", latencies[2]), ("turnMicrosP50", turnLatencies[0]),
-                ("turnMicrosP99", turnLatencies[1]), ("turnMicrosMax", turnLatencies[2]),
-                ("callsPerSecond", throughput),
-                ("tookMillis", Int(seconds * 1_000)),
-            ])
-            json.member("linearizable") { $0.raw(verdict.isLinearizable ? "true" : "false") }
-            if model.transfers.count > 0 { json.member("transfers") { transferMembers(&$0) } }
-            if model.alarms.count > 0 { json.member("timers") { timerMembers(&$0) } }
-            if let error = model.firstRejection { json.member("firstError") { $0.string(error) } }
-            if let command { json.member("command") { $0.string(command) } }
-            json.member("findings") { json in
-                json.array { json in
-                    for finding in verdict.findings { json.element { $0.string(finding) } }
-                }
-            }
-            json.member("verdict") {
-                $0.string(exitCode == 0 ? "ok" : exitCode == 1 ? "failed" : "undecided")
-            }
-        }
-        return json.bytes
-    }
-
-    private func transferMembers(_ json: inout JSONText) {
-        let transfers = model.transfers
-        json.object { json in
-            json.numbers([
-                ("paid", transfers.count(.paid)), ("overdrawn", transfers.count(.overdrawn)),
-                ("refused", transfers.count(.refused)), ("unknown", transfers.count(.unknown)),
-                ("accounts", transfers.accountsJudged), ("moneyExpected", transfers.moneyExpected),
-                ("moneyFound", transfers.moneyFound),
-            ])
-        }
-    }
-
-    private func timerMembers(_ json: inout JSONText) {
-        let alarms = model.alarms
-        json.object { json in
-            json.numbers([
-                ("set", alarms.count(.set)), ("fired", alarms.fired), ("missing", alarms.missing),
-                ("doubled", alarms.doubled), ("early", verdict.early),
-                ("latenessMicrosP50", lateness[0]), ("latenessMicrosP99", lateness[1]),
-                ("latenessMicrosMax", lateness[2]),
-            ])
-        }
-    }
-}
-
-extension JSONText {
-    fileprivate mutating func numbers(_ members: [(String, Int)]) {
-        for (name, number) in members { member(name) { $0.raw(String(number)) } }
+        let (transfers, alarms) = (model.transfers, model.alarms)
+        let transferMembers: JSONMembers = [
+            "paid": transfers.count(.paid), "overdrawn": transfers.count(.overdrawn),
+            "refused": transfers.count(.refused), "unknown": transfers.count(.unknown),
+            "accounts": transfers.accountsJudged, "moneyExpected": transfers.moneyExpected,
+            "moneyFound": transfers.moneyFound,
+        ]
+        let timerMembers: JSONMembers = [
+            "set": alarms.count(.set), "fired": alarms.fired, "missing": alarms.missing,
+            "doubled": alarms.doubled, "early": verdict.early,
+            "latenessMicrosP50": lateness[0], "latenessMicrosP99": lateness[1],
+            "latenessMicrosMax": lateness[2],
+        ]
+        let result = exitCode == 0 ? "ok" : exitCode == 1 ? "failed" : "undecided"
+        return Payload.object([
+            "name": model.name, "seed": String(settings.seed),
+            "actors": settings.actors, "inFlight": settings.inFlight, "calls": model.calls,
+            "acknowledged": model.acknowledged, "errors": model.refused, "unknown": model.unknown,
+            "halted": model.halted,
+            "lost": verdict.lost, "doubled": verdict.doubled, "early": verdict.early,
+            "contradictions": verdict.contradictions, "undecided": verdict.undecided,
+            "countersRead": model.counters.countersJudged,
+            "totalAcknowledged": model.counters.acknowledgedTotal,
+            "totalFound": model.counters.foundTotal,
+            "latencyMicrosP50": latencies[0], "latencyMicrosP99": latencies[1],
+            "latencyMicrosMax": latencies[2], "turnMicrosP50": turnLatencies[0],
+            "turnMicrosP99": turnLatencies[1], "turnMicrosMax": turnLatencies[2],
+            "callsPerSecond": throughput,
+            "tookMillis": Int(seconds * 1_000),
+            "linearizable": verdict.isLinearizable, "transfers": transfers.count > 0 ? transferMembers : nil,
+            "timers": alarms.count > 0 ? timerMembers : nil, "firstError": model.firstRejection,
+            "command": command, "findings": verdict.findings, "verdict": result,
+        ]).bytes
     }
 }

@@ -14,9 +14,8 @@ extension FuzzTarget {
             return "a claim changed: \(claim)"
         }
         guard let rule = try? LimitRule(document: Payload(bytes)) else { return nil }
-        var json = JSONText()
-        json.object(rule.writeMembers)
-        return (try? LimitRule(document: Payload(json.bytes))) == rule ? nil : "a rule changed: \(rule)"
+        return (try? LimitRule(document: Payload(encoding: rule.document))) == rule
+            ? nil : "a rule changed: \(rule)"
     }
 
     /// A limit that is restored from a fuzzed header or entry can still grant slots and be described.

@@ -16,8 +16,7 @@ extension FuzzTarget {
         ]
     ) { bytes in
         guard let record = try? AttributeRecord.decode(bytes) else { return nil }
-        var json = JSONText()
-        json.attributes(record)
+        _ = record.json
         return (try? AttributeRecord.decode(record.encoded())) == record
             ? nil : "attributes changed: \(record)"
     }

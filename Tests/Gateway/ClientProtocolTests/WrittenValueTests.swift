@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import Testing
 
@@ -27,11 +28,10 @@ import Testing
 
     @Test("A document stays valid if a stored value is invalid")
     func documents() throws {
-        var json = JSONText()
-        json.object { json in
-            json.member("no") { $0.value(Array(#"{"a":NaN}"#.utf8)) }
-            json.member("yes") { $0.value(Array(#"{"a":1}"#.utf8)) }
-        }
+        let json = Payload.object([
+            "no": JSONValue.encoded(Array(#"{"a":NaN}"#.utf8)), "absent": String?.none,
+            "yes": JSONValue.encoded(Array(#"{"a":1}"#.utf8)),
+        ])
         #expect(String(decoding: json.bytes, as: UTF8.self) == #"{"no":"{\"a\":NaN}","yes":{"a":1}}"#)
     }
 }

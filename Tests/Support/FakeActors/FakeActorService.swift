@@ -261,11 +261,7 @@ package final class FakeActorService: ActorService {
         let addresses = state.withLock { $0.counters.keys.sorted() }
         let page = addresses.filter { address in after.map { $0 < address } ?? true }.prefix(limit)
         var list = ActorPage()
-        list.actors = page.map { address in
-            var json = JSONText()
-            json.object { $0.address(address) }
-            return (address, Payload(json.bytes))
-        }
+        list.actors = page.map { ($0, .object($0.members)) }
         return list.document
     }
 }

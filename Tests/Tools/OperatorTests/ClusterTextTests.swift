@@ -58,12 +58,13 @@ import Testing
         func node(
             _ number: UInt64, _ state: String, _ consensus: String?, _ gossip: String?, health: UInt8? = 0
         ) -> NodesDocument.Node {
-            NodesDocument.Node(
-                node: number, state: state, draining: number == 2, since: "2026-11-23T09:58:30.000Z",
-                zone: "rack-a", weight: 1, meshAddress: "b:7430", clientAddress: "b:7420", store: "s",
-                incarnation: 4, consensus: consensus, owns: 128, inSync: 256, learns: 0,
-                gossip: gossip, gossipSince: gossip == "alive" ? "2026-11-23T09:59:55.000Z" : nil,
-                health: health)
+            NodesDocument.Node {
+                ($0.node, $0.state, $0.draining) = (number, state, number == 2)
+                ($0.since, $0.zone, $0.weight, $0.store) = ("2026-11-23T09:58:30.000Z", "rack-a", 1, "s")
+                ($0.meshAddress, $0.clientAddress, $0.incarnation) = ("b:7430", "b:7420", 4)
+                ($0.consensus, $0.owns, $0.inSync, $0.health) = (consensus, 128, 256, health)
+                ($0.gossip, $0.gossipSince) = (gossip, gossip == "alive" ? "2026-11-23T09:59:55.000Z" : nil)
+            }
         }
         #expect(
             ClusterText.nodes(
@@ -90,9 +91,10 @@ import Testing
     )
         -> PartitionsDocument.Partition
     {
-        PartitionsDocument.Partition(
-            partition: number, state: state, epoch: 3, owner: owner, inSync: [1, 2],
-            learners: number == 1 ? [3] : [], targets: [1, 3], dataLossGeneration: losses)
+        PartitionsDocument.Partition {
+            ($0.partition, $0.state, $0.epoch, $0.owner, $0.inSync) = (number, state, 3, owner, [1, 2])
+            ($0.learners, $0.targets, $0.dataLossGeneration) = (number == 1 ? [3] : [], [1, 3], losses)
+        }
     }
 
     @Test("Partitions are printed as a table that can be filtered")

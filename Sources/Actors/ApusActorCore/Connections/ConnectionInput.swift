@@ -15,36 +15,24 @@ package struct ConnectionInput: Hashable, Sendable {
     package init(number: UInt64) { self.number = number }
 
     package init(_ document: Payload) throws(ActorError) {
-        let bytes = document.bytes
-        guard let members = try? JSONSlice.members(of: bytes.span),
-            let number = members["number"]?.integer(in: bytes.span)
-        else {
+        guard let members = document.members, let number = members["number"]?.integer else {
             throw .validation("the input must be an object with the connection's number", field: "number")
         }
         self.number = number
-        parameters = members["parameters"]?.payload(in: bytes.span) ?? .null
+        parameters = members["parameters"] ?? .null
         guard parameters.bytes.count <= ConnectionLimits.parametersBytesMax else {
             throw .tooLarge("the value of parameters", limit: ConnectionLimits.parametersBytesMax)
         }
-        if let member = members["presence"] {
-            guard let follows = member.boolean(in: bytes.span) else {
-                throw .validation("presence must be true or false", field: "presence")
-            }
-            followsPresence = follows
-        }
-        name = members["name"]?.string(in: bytes.span) ?? ""
-        payload = members["payload"]?.payload(in: bytes.span) ?? .null
+        followsPresence = try OperationArguments(document).flag("presence") ?? true
+        name = members["name"]?.string ?? ""
+        payload = members["payload"] ?? .null
     }
 
     package var document: Payload {
-        var json = JSONText()
-        json.object { json in
-            json.member("number") { $0.raw(String(number)) }
-            if parameters != .null { json.member("parameters") { $0.raw(parameters.bytes) } }
-            if !followsPresence { json.member("presence") { $0.raw("false") } }
-            if !name.isEmpty { json.member("name") { $0.string(name) } }
-            if payload != .null { json.member("payload") { $0.raw(payload.bytes) } }
-        }
-        return Payload(json.bytes)
+        .object([
+            "number": number, "parameters": parameters == .null ? nil : parameters.verbatim,
+            "presence": followsPresence ? nil : false, "name": name.nonEmpty,
+            "payload": payload == .null ? nil : payload.verbatim,
+        ])
     }
 }

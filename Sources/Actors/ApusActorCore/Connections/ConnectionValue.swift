@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 
 /// Encodes the values of a connection's streamed reply. docs/reference/protocol.md describes them.
@@ -7,27 +8,12 @@ package enum ConnectionValue {
     /// Carries only a position.
     static let checkpoint = Payload(#"{"type":"checkpoint"}"#)
 
-    private static func value(_ type: String, _ members: (inout JSONText) -> Void) -> Payload {
-        var json = JSONText()
-        json.object { json in
-            json.member("type") { $0.string(type) }
-            members(&json)
-        }
-        return Payload(json.bytes)
-    }
-
     static func connected(_ record: ConnectionRecord) -> Payload {
-        value("connected") { json in
-            json.member("id") { $0.string(record.id.description) }
-            json.member("user") { $0.string(record.user) }
-        }
+        .object(["type": "connected", "id": record.id.description, "user": record.user])
     }
 
     static func event(_ name: String, _ payload: [UInt8]) -> Payload {
-        value("event") { json in
-            json.member("name") { $0.string(name) }
-            json.member("payload") { $0.value(payload) }
-        }
+        .object(["type": "event", "name": name, "payload": JSONValue.encoded(payload)])
     }
 
     /// - Parameter sender: nil if the actor sends the signal.
@@ -39,13 +25,8 @@ package enum ConnectionValue {
         guard payload.count <= ConnectionLimits.signalBytesMax else {
             throw .tooLarge("the signal \"\(name)\"", limit: ConnectionLimits.signalBytesMax)
         }
-        return value("signal") { json in
-            json.member("name") { $0.string(name) }
-            json.member("payload") { $0.value(payload) }
-            guard let sender else { return }
-            json.member("id") { $0.string(sender.id.description) }
-            json.member("user") { $0.string(sender.user) }
-        }
+        let signal: JSONMembers = ["type": "signal", "name": name, "payload": JSONValue.encoded(payload)]
+        return .object(signal + ["id": sender?.id.description, "user": sender?.user])
     }
 
     /// - Parameter users: a nil value means that the user has left.
@@ -54,17 +35,11 @@ package enum ConnectionValue {
     )
         -> Payload
     {
-        value("presence") { json in
-            if isReset { json.member("reset") { $0.raw("true") } }
-            json.member("users") { json in
-                json.object { json in
-                    for case (let user, let value?) in users { json.member(user) { $0.value(value) } }
-                }
-            }
-            json.member("left") { json in
-                json.array { json in for case (let user, nil) in users { json.element { $0.string(user) } } }
-            }
-            if hasMore { json.member("more") { $0.raw("true") } }
-        }
+        let present = JSONMembers(pairs: users.map { ($0.user, $0.value.map(JSONValue.encoded)) })
+        let left = users.filter { $0.value == nil }.map(\.user)
+        return .object([
+            "type": "presence", "reset": isReset.ifTrue, "users": present, "left": left,
+            "more": hasMore.ifTrue,
+        ])
     }
 }

@@ -7,37 +7,24 @@ extension LimitQueue {
         let rule = header.rule
         var window = header.window
         window.expire(at: now, under: rule.rate)
-        var json = JSONText()
-        json.object { json in
-            json.member("key") { $0.string(key) }
-            rule.writeMembers(to: &json)
-            if rule.rate != nil { json.member("rateUsed") { $0.raw("\(window.used)") } }
-            json.member("declared") { $0.object(header.declared.writeMembers) }
-            if !header.override.isEmpty {
-                json.member("override") { $0.object(header.override.writeMembers) }
-            }
-            if header.pausedUntil > now { json.member("pausedUntil") { $0.time(header.pausedUntil) } }
-            json.member("used") { $0.raw("\(usedCount)") }
-            json.member("waiting") { $0.raw("\(waitingCount)") }
-            let oldest = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count)
-            json.member("holders") { Self.write(oldest, to: &$0) }
-            json.member("next") { Self.write(next(count), to: &$0) }
+        let document = LimitDocument {
+            ($0.key, $0.concurrency, $0.rate) = (key, rule.concurrency, rule.rate?.count)
+            ($0.periodSeconds, $0.rateUsed) = (
+                rule.document.periodSeconds, rule.rate == nil ? nil : window.used
+            )
+            ($0.declared, $0.used, $0.waiting) = (header.declared.document, usedCount, waitingCount)
+            $0.override = header.override.isEmpty ? nil : header.override.document
+            $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil
+            $0.holders = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count).map(Self.step)
+            $0.next = next(count).map(Self.step)
         }
-        return Payload(json.bytes)
+        return Payload(encoding: document)
     }
 
-    private static func write(_ entries: some Sequence<LimitEntry>, to json: inout JSONText) {
-        json.array { json in
-            for entry in entries {
-                json.element { json in
-                    json.object { json in
-                        json.member("actor") { $0.string(entry.address.description) }
-                        json.member("step") { $0.string(entry.step) }
-                        json.member("since") { $0.time(entry.since) }
-                        json.member("cost") { $0.raw("\(entry.cost)") }
-                    }
-                }
-            }
+    private static func step(_ entry: LimitEntry) -> LimitDocument.Step {
+        LimitDocument.Step {
+            ($0.actor, $0.step) = (entry.address.description, entry.step)
+            ($0.since, $0.cost) = (entry.since.instant, entry.cost)
         }
     }
 }

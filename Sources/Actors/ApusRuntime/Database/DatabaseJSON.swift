@@ -14,14 +14,10 @@ enum DatabaseJSON {
     static func query(_ payload: Payload) throws(ActorError) -> DatabaseDocuments.Query {
         var query: DatabaseDocuments.Query = try decode(payload)
         guard let parameters = query.parameters, !parameters.isEmpty else { return query }
-        let bytes = payload.bytes
-        guard let list = (try? JSONSlice.members(of: bytes.span))?["parameters"],
-            let places = try? JSONScanner.elements(bytes.span, in: list.place),
-            places.count == parameters.count
+        guard let values = payload["parameters"]?.elements, values.count == parameters.count
         else { throw .validation("invalid request body: a member appears twice", field: "body") }
-        for (index, place) in places.enumerated()
-        where parameters[index].isNumber && JSONSlice(place: place).boolean(in: bytes.span) == nil {
-            guard let number = SQLValue(jsonNumber: bytes[place]) else {
+        for (index, value) in values.enumerated() where parameters[index].isNumber && value.boolean == nil {
+            guard let number = SQLValue(jsonNumber: value.bytes) else {
                 throw .validation(
                     "parameter \(index + 1) does not fit in a 64-bit integer; send it as a string",
                     field: "parameters")
@@ -38,41 +34,18 @@ enum DatabaseJSON {
     }
 
     static func encode(result: DatabaseDocuments.Result) -> [UInt8] {
-        var json = JSONText()
-        write(result, to: &json)
-        return json.bytes
+        Payload.object([
+            "changedRows": result.changedRows, "columns": result.columns,
+            "earlier": result.earlier?.map { Payload(encode(result: $0)).verbatim },
+            "lastRowId": result.lastRowId, "rows": result.rows?.map { $0.map { encode(value: $0).verbatim } },
+        ]).bytes
     }
 
-    private static func write(_ result: DatabaseDocuments.Result, to json: inout JSONText) {
-        json.object { json in
-            if let count = result.changedRows { json.member("changedRows") { $0.raw(String(count)) } }
-            if let columns = result.columns {
-                json.member("columns") { list(columns, to: &$0) { name, json in json.string(name) } }
-            }
-            if let earlier = result.earlier { json.member("earlier") { list(earlier, to: &$0, write) } }
-            if let rowID = result.lastRowId { json.member("lastRowId") { $0.raw(String(rowID)) } }
-            if let rows = result.rows {
-                json.member("rows") { list(rows, to: &$0) { row, json in list(row, to: &json, writeValue) } }
-            }
-        }
-    }
-
-    private static func list<Element>(
-        _ elements: [Element], to json: inout JSONText, _ write: (Element, inout JSONText) -> Void
-    ) {
-        json.array { json in
-            for element in elements { json.element { write(element, &$0) } }
-        }
-    }
-
-    private static func writeValue(_ value: SQLValue, to json: inout JSONText) {
+    private static func encode(value: SQLValue) -> Payload {
         switch value {
-        case .null: json.raw("null")
-        case .integer(let number): json.raw(String(number))
-        case .real(let number) where number.isFinite: json.raw(String(number))
-        case .real(let number): json.string(String(number))
-        case .text(let text): json.string(text)
-        case .blob(let bytes): json.raw("{\"base64\":\"\(Data(bytes).base64EncodedString())\"}")
+        case .real(let number) where number.isFinite: Payload(String(number))
+        case .blob(let bytes): .object(["base64": Data(bytes).base64EncodedString()])
+        default: Payload(encoding: value)
         }
     }
 }

@@ -26,12 +26,7 @@ extension ActorHost {
         page.hasMore = addresses.count > limit
         for address in addresses.prefix(limit) {
             guard let document = shard.partition(of: address)?.limiter.document(of: address) else { continue }
-            var json = JSONText()
-            json.object { json in
-                json.address(address)
-                json.member("limit") { $0.raw(document.bytes) }
-            }
-            page.actors.append((address, Payload(json.bytes)))
+            page.actors.append((address, .object(address.members + ["limit": document.verbatim])))
         }
         return page
     }

@@ -1,15 +1,9 @@
 import ApusProtocol
 import ApusWorkflowCore
-import Foundation
 import Synchronization
 
 /// Collects the descriptions of several child actors and reports which of their runs have ended.
 final class ChildProbe: Sendable {
-    private struct Description: Decodable {
-        struct Run: Decodable { var status: String }
-        var run: Run?
-    }
-
     private let progress: Mutex<(waiting: Int, ended: [String])>
     private let done: @Sendable ([String]) -> Void
 
@@ -23,7 +17,7 @@ final class ChildProbe: Sendable {
     func note(_ child: String, _ result: Result<ActorReply, ActorError>, wasCreated: Bool) {
         switch result {
         case .success(.document(let document)):
-            let status = try? JSONDecoder().decode(Description.self, from: Data(document.bytes)).run?.status
+            let status = document["run"]?["status"]?.string
             note(child, hasEnded: RunStatus.allCases.contains { $0.hasEnded && $0.name == status })
         case .failure(let error):
             note(child, hasEnded: wasCreated && error.is(.actorNotFound))

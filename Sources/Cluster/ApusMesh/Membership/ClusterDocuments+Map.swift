@@ -31,18 +31,23 @@ extension NodesDocument {
         }
         self.init(
             nodes: map.nodes.map { node in
-                let view = views[node.id]
-                return Node(
-                    node: node.id.rawValue, state: Self.stateName(node.liveness), draining: node.isDraining,
-                    since: ClusterAdministrator.text(node.since), zone: node.profile.zone,
-                    weight: node.profile.weight, meshAddress: node.profile.meshAddress,
-                    clientAddress: node.profile.clientAddress, store: "\(node.store)",
-                    incarnation: node.incarnation.rawValue,
-                    consensus: Self.consensusRole(of: node.id, in: map.voters),
-                    owns: owned[node.id] ?? 0, inSync: inSync[node.id] ?? 0, learns: learned[node.id] ?? 0,
-                    gossip: node.id == me ? "self" : view.map { "\($0.state)" },
-                    gossipSince: view.map { ClusterAdministrator.text($0.since) },
-                    health: view.map(\.meta.health))
+                let (id, profile, view) = (node.id, node.profile, views[node.id])
+                return Node {
+                    ($0.node, $0.state, $0.draining) = (
+                        id.rawValue, Self.stateName(node.liveness), node.isDraining
+                    )
+                    ($0.zone, $0.weight, $0.store) = (profile.zone, profile.weight, "\(node.store)")
+                    ($0.meshAddress, $0.clientAddress) = (profile.meshAddress, profile.clientAddress)
+                    ($0.since, $0.incarnation) = (
+                        ClusterAdministrator.text(node.since), node.incarnation.rawValue
+                    )
+                    ($0.consensus, $0.health) = (
+                        Self.consensusRole(of: id, in: map.voters), view?.meta.health
+                    )
+                    ($0.owns, $0.inSync, $0.learns) = (owned[id] ?? 0, inSync[id] ?? 0, learned[id] ?? 0)
+                    $0.gossip = id == me ? "self" : view.map { "\($0.state)" }
+                    $0.gossipSince = view.map { ClusterAdministrator.text($0.since) }
+                }
             })
     }
 
@@ -64,13 +69,14 @@ extension PartitionsDocument {
     init(_ map: ClusterMap) {
         self.init(
             partitions: map.partitions.enumerated().map { number, partition in
-                Partition(
-                    partition: UInt32(number), state: Self.state(of: partition, in: map),
-                    epoch: partition.epoch.rawValue, owner: partition.owner?.node.rawValue,
-                    inSync: partition.inSync.map(\.node.rawValue),
-                    learners: partition.learners.map(\.node.rawValue),
-                    targets: partition.targets.map(\.rawValue),
-                    dataLossGeneration: partition.dataLossGeneration)
+                Partition {
+                    ($0.partition, $0.state) = (UInt32(number), Self.state(of: partition, in: map))
+                    ($0.epoch, $0.owner) = (partition.epoch.rawValue, partition.owner?.node.rawValue)
+                    $0.inSync = partition.inSync.map(\.node.rawValue)
+                    $0.learners = partition.learners.map(\.node.rawValue)
+                    $0.targets = partition.targets.map(\.rawValue)
+                    $0.dataLossGeneration = partition.dataLossGeneration
+                }
             })
     }
 

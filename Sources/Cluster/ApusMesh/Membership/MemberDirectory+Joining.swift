@@ -24,11 +24,6 @@ package struct SeedReply: Sendable {
     }
 }
 
-/// The body of an error response.
-private struct ErrorDocument: Decodable {
-    var error: ActorError
-}
-
 extension MemberDirectory {
     /// Joins the cluster through the member at `seed`.
     ///
@@ -84,7 +79,8 @@ extension MemberDirectory {
                 Array(try JSONEncoder().encode(body)), to: "/cluster/admit", at: seed)
         } catch { throw .seed(seed, reason: Self.printable("\(error)")) }
         guard reply.status == 200 else {
-            guard let failure = try? JSONDecoder().decode(ErrorDocument.self, from: Data(reply.body)) else {
+            guard let failure = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body))
+            else {
                 throw .seed(
                     seed, reason: "it returned status \(reply.status) and does not appear to be an Apus node")
             }

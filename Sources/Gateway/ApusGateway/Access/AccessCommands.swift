@@ -30,22 +30,15 @@ extension AccessGate {
                 you create tokens
                 """)
         }
-        var text = JSONText()
         switch operation {
         case .list:
             let grants = (register.table?.grants ?? []).sorted {
                 ($0.createdAt, $0.id) < ($1.createdAt, $1.id)
             }
-            text.object { text in
-                text.member("tokens") { text in
-                    text.array { text in
-                        for grant in grants where !grant.scopes.isEmpty {
-                            text.element { Self.write(grant, to: &$0) }
-                        }
-                    }
-                }
-                Self.write(revocations: grants.filter { $0.scopes.isEmpty && $0.isGood(at: now) }, to: &text)
-            }
+            let revoked = grants.filter { $0.scopes.isEmpty && $0.isGood(at: now) }.map { Self.document($0) }
+            let tokens = grants.filter { !$0.scopes.isEmpty }.map { Self.document($0) }
+            return Payload(
+                encoding: TokenDocument.Page { ($0.tokens, $0.revocations) = (tokens, revoked.nonEmpty) })
         case .create:
             let token = AccessToken.make()
             let grant = try Self.grant(for: token, body, at: now)
@@ -57,13 +50,12 @@ extension AccessGate {
                     "names that begin with \(Claims.namePrefix) are reserved for JWTs", field: "name")
             }
             try await register.add(grant)
-            Self.write(grant, token, to: &text)
+            return Payload(encoding: Self.document(grant, token))
         case .revoke(let name) where jwtCallers != nil && name.utf8.starts(with: Claims.namePrefix.utf8):
             let subject = String(name.unicodeScalars.dropFirst(Claims.namePrefix.count))
             try await register.add(JWTCallers.revocation(of: subject, at: now))
-            text.object { text in
-                text.member("message") { $0.string("all JWTs issued until now for \(subject) are revoked") }
-            }
+            return Payload(
+                encoding: DoneDocument(message: "all JWTs issued until now for \(subject) are revoked"))
         case .revoke(let name):
             let found = register.table?.found(by: name) ?? []
             guard !found.isEmpty else {
@@ -71,36 +63,19 @@ extension AccessGate {
                     .unknownAccessToken, "token \"\(name.prefix(80))\" does not exist")
             }
             try await register.revoke(found.map(\.digest))
-            text.object { text in
-                text.member("message") { $0.string("token revoked") }
-            }
-        }
-        return Payload(text.bytes)
-    }
-
-    private static func write(revocations: [AccessGrant], to text: inout JSONText) {
-        guard !revocations.isEmpty else { return }
-        text.member("revocations") { text in
-            text.array { text in for entry in revocations { text.element { write(entry, to: &$0) } } }
+            return Payload(encoding: DoneDocument(message: "token revoked"))
         }
     }
 
-    private static func write(_ grant: AccessGrant, _ token: String? = nil, to text: inout JSONText) {
-        func list(_ name: String, _ values: [String], _ text: inout JSONText) {
-            text.member(name) { text in
-                text.array { text in for value in values { text.element { $0.string(value) } } }
-            }
-        }
-        text.object { text in
-            text.member("id") { $0.string(grant.id) }
-            if let token { text.member("token") { $0.string(token) } }
-            text.member("name") { $0.string(grant.name) }
-            list("may", grant.scopes.names, &text)
-            list("kinds", grant.kinds, &text)
-            list("keys", grant.keys.map(\.description), &text)
-            text.member("createdAt") { $0.time(grant.createdAt.rawValue) }
-            if let rate = grant.rate { text.member("requestsPerSecond") { $0.raw("\(rate)") } }
-            if let end = grant.expiresAt { text.member("expiresAt") { $0.time(end.rawValue) } }
+    private static func document(_ grant: AccessGrant, _ token: String? = nil) -> TokenDocument {
+        TokenDocument {
+            ($0.id, $0.token, $0.name, $0.may) = (grant.id, token, grant.name, grant.scopes.names)
+            ($0.kinds, $0.keys, $0.requestsPerSecond) = (
+                grant.kinds, grant.keys.map(\.description), grant.rate
+            )
+            ($0.createdAt, $0.expiresAt) = (
+                grant.createdAt.rawValue.instant, grant.expiresAt?.rawValue.instant
+            )
         }
     }
 
@@ -109,21 +84,13 @@ extension AccessGate {
     private static func grant(
         for token: String, _ body: Payload, at now: Timestamp
     ) throws(ActorError) -> AccessGrant {
-        let bytes = body == .null ? Array("{}".utf8) : body.bytes
-        let members: [String: JSONSlice]
-        do throws(JSONError) { members = try JSONSlice.members(of: bytes.span) } catch {
-            throw .validation("the request body is \(TypedText.explain(error, in: bytes))", field: "body")
-        }
+        let arguments = OperationArguments(body)
         let known = ["may", "name", "kinds", "keys", "expiresInSeconds", "requestsPerSecond"]
-        if let unknown = members.keys.sorted().first(where: { !known.contains($0) }) {
+        if let unknown = try arguments.members().keys.sorted().first(where: { !known.contains($0) }) {
             throw .validation("unknown token field \"\(unknown.prefix(40))\"", field: "body")
         }
         func texts(_ name: String) throws(ActorError) -> [String] {
-            guard let slice = members[name], !slice.isNull(in: bytes.span) else { return [] }
-            guard let texts = slice.strings(in: bytes.span) else {
-                throw .validation("\(name) must be a string or an array of strings", field: name)
-            }
-            return texts
+            try arguments.value(name, "a string or an array of strings", \.strings) ?? []
         }
         var scopes: AccessScopes = []
         for name in try texts("may") {
@@ -148,22 +115,9 @@ extension AccessGate {
             }
             keys.append(key)
         }
-        var end: Timestamp?
-        if let slice = members["expiresInSeconds"], !slice.isNull(in: bytes.span) {
-            guard let seconds = slice.integer(in: bytes.span), 1...secondsMax ~= seconds else {
-                throw .validation(
-                    "expiresInSeconds must be between 1 and \(secondsMax)", field: "expiresInSeconds")
-            }
-            end = now + .seconds(Int64(seconds))
-        }
-        var rate: Int?
-        if let slice = members["requestsPerSecond"], !slice.isNull(in: bytes.span) {
-            guard let number = slice.integer(in: bytes.span), 1...UInt64(AccessGrant.rateMax) ~= number else {
-                throw .validation(
-                    "requestsPerSecond must be between 1 and \(AccessGrant.rateMax)",
-                    field: "requestsPerSecond")
-            }
-            rate = Int(number)
+        let end = try arguments.integer("expiresInSeconds", in: 1...secondsMax).map { now + .seconds($0) }
+        let rate = try arguments.integer("requestsPerSecond", in: 1...UInt64(AccessGrant.rateMax)).map {
+            Int($0)
         }
         let grant = AccessGrant(
             digest: AccessToken.digest(of: token), name: try texts("name").first ?? "", scopes: scopes,

@@ -46,18 +46,12 @@ package final class AuditTrail: Sendable {
             let now = Self.now * 1_000
             guard refusals.withLock({ $0.take(entry.from, rate: 1, now: now) }) else { return }
         }
-        var text = JSONText()
-        text.object { text in
-            text.member("at") { $0.time(Self.now) }
-            text.member("by") { $0.string(entry.by) }
-            text.member("from") { $0.string(entry.from) }
-            text.member("command") { $0.string(entry.command) }
-            if let actor = entry.actor { text.member("actor") { $0.string(actor) } }
-            text.member("result") { text in
-                text.string(entry.error.map { "\($0.group).\($0.code): \($0.message.prefix(300))" } ?? "done")
-            }
+        let document = AuditDocument {
+            ($0.at, $0.by, $0.from) = (Self.now.instant, entry.by, entry.from)
+            ($0.command, $0.actor) = (entry.command, entry.actor)
+            $0.result = entry.error.map { "\($0.group).\($0.code): \($0.message.prefix(300))" } ?? "done"
         }
-        let line = text.bytes + [0x0A]
+        let line = Payload(encoding: document).bytes + [0x0A]
         size.withLock { size in
             if size ?? 0 > Self.fileBytesMax {
                 rename(path, path + ".1")
@@ -78,18 +72,10 @@ package final class AuditTrail: Sendable {
     /// Returns the last `count` entries as JSON, oldest first.
     func last(_ count: Int) -> Payload {
         let lines = (Self.read(path + ".1") + Self.read(path)).split(separator: 0x0A).suffix(count)
-        var text = JSONText()
-        text.object { text in
-            text.member("entries") { text in
-                // Skip lines that were truncated by a full disk.
-                text.array { text in
-                    for line in lines where (try? JSONScanner.validate(Array(line).span)) != nil {
-                        text.element { $0.raw(Array(line)) }
-                    }
-                }
-            }
-        }
-        return Payload(text.bytes)
+        // Skip lines that were truncated by a full disk.
+        return .object([
+            "entries": lines.map { Payload(Array($0)) }.filter { $0.members != nil }.map(\.verbatim)
+        ])
     }
 
     private static func read(_ path: String) -> [UInt8] {

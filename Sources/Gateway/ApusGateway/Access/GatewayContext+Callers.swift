@@ -6,24 +6,13 @@ extension GatewayContext {
     /// `GET /whoami`: the caller's name and permissions.
     func describeCaller(_ credentials: ClientAuth) throws(ActorError) -> Payload {
         let caller = try access.admit(credentials, for: [])
-        let lists = [
-            ("may", caller.scopes.names), ("kinds", caller.grant?.kinds ?? []),
-            ("keys", caller.grant?.keys.map(\.description) ?? []),
-            ("operations", caller.operations?.sorted()),
-        ]
-        var json = JSONText()
-        json.object { json in
-            json.member("authentication") { $0.raw("\(access.policy.requiresTokens)") }
-            if let name = caller.name { json.member("name") { $0.string(name) } }
-            if let subject = caller.subject { json.member("subject") { $0.string(subject) } }
-            for case (let name, let values?) in lists {
-                json.member(name) {
-                    $0.array { json in for value in values { json.element { $0.string(value) } } }
-                }
-            }
-            if let expiry = caller.grant?.expiresAt { json.member("expiresAt") { $0.time(expiry.rawValue) } }
-        }
-        return Payload(json.bytes)
+        let (kinds, keys) = (caller.grant?.kinds ?? [], caller.grant?.keys.map(\.description) ?? [])
+        return .object([
+            "authentication": access.policy.requiresTokens, "name": caller.name, "subject": caller.subject,
+            "may": caller.scopes.names, "kinds": kinds, "keys": keys,
+            "operations": caller.operations?.sorted(),
+            "expiresAt": caller.grant?.expiresAt?.rawValue.instant,
+        ])
     }
 
     /// Handles `GET /healthz`. Only callers that may read `/status` receive details.

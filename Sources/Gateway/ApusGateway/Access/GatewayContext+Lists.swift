@@ -30,8 +30,8 @@ extension GatewayContext {
         authenticatedBy credentials: ClientAuth,
         from address: String
     ) async -> Payload {
-        var results: [(ActorAddress, Result<SteeringOutcome, ActorError>)] = []
-        for (actor, _) in page.actors {
+        var results = page
+        for (index, (actor, _)) in page.actors.enumerated() {
             let request = ActorRequest(target: actor, operation: .steer(steering), identity: identity)
             let reply: Result<ActorReply, ActorError> = await withUnsafeContinuation { continuation in
                 do throws(ActorError) {
@@ -42,43 +42,17 @@ extension GatewayContext {
                     }
                 } catch { continuation.resume(returning: .failure(error)) }
             }
-            results.append((actor, reply.flatMap(Self.outcome)))
+            results.actors[index].description = .object(actor.members + Self.members(of: reply))
         }
-        var json = JSONText()
-        json.object { json in
-            json.member("actors") { json in
-                json.array { json in
-                    for (actor, result) in results { json.element { Self.write(actor, result, &$0) } }
-                }
-            }
-            json.member("more") { $0.raw("\(page.hasMore)") }
-            if let next = page.next { json.member("next") { $0.string(next.description) } }
-            if page.unindexed > 0 { json.member("unindexed") { $0.raw("\(page.unindexed)") } }
-        }
-        return Payload(json.bytes)
+        return results.document
     }
 
-    private static func outcome(_ reply: ActorReply) -> Result<SteeringOutcome, ActorError> {
-        guard case .output(let output) = reply, let outcome = SteeringOutcome(output) else {
-            return .failure(.badRequest("this request ID was already used for a different request"))
-        }
-        return .success(outcome)
-    }
-
-    private static func write(
-        _ actor: ActorAddress, _ result: Result<SteeringOutcome, ActorError>, _ json: inout JSONText
-    ) {
-        json.object { json in
-            json.address(actor)
-            switch result {
-            case .success(let outcome):
-                json.member("changed") { $0.raw("\(outcome.changed)") }
-                json.member("detail") { $0.string(outcome.detail) }
-            case .failure(let error):
-                var bytes: [UInt8] = []
-                JSONWriter.append(error: error, to: &bytes)
-                json.member("error") { $0.raw(bytes) }
+    private static func members(of reply: Result<ActorReply, ActorError>) -> JSONMembers {
+        do throws(ActorError) {
+            guard case .output(let output) = try reply.get(), SteeringOutcome(output) != nil else {
+                throw .badRequest("this request ID was already used for a different request")
             }
-        }
+            return output.members(["changed", "detail"])
+        } catch { return Payload(HTTPAnswer(error).body).members(["error"]) }
     }
 }

@@ -115,10 +115,7 @@ final class GatewayContext: Sendable {
             let answer = try await body()
             guard let trail else { return answer }
             // Take the name of a new token from the response.
-            if let name = try? JSONSlice.members(of: answer.bytes.span)["name"]?.string(in: answer.bytes.span)
-            {
-                entry.command += " " + name
-            }
+            if let name = answer["name"]?.string { entry.command += " " + name }
             trail.add(entry)
             return answer
         } catch {
@@ -134,9 +131,7 @@ extension GatewayContext {
     func describeCluster(to credentials: ClientAuth?) async throws(ActorError) -> Payload {
         let whole = try await cluster.perform(.describe, .null)
         let isTrusted = (try? credentials.map(access.caller))?.may(.cluster, at: nil) ?? false
-        guard !isTrusted else { return whole }
-        let isMember = try? JSONSlice.members(of: whole.bytes.span)["member"]?.boolean(in: whole.bytes.span)
-        return Payload("{\"member\":\(isMember == true)}")
+        return isTrusted ? whole : .object(whole.members(["member"]))
     }
 }
 

@@ -83,30 +83,9 @@ struct SearchAccess {
     /// The search attributes of the kinds that the caller may list.
     func attributes() throws(ActorError) -> Payload {
         let schemas = try service.searching.attributeSchemas.filter { mayList($0.key) }
-        var json = JSONText()
-        json.object { json in
-            json.member("kinds") { json in
-                json.object { json in
-                    for (kind, schema) in schemas.sorted(by: { $0.key < $1.key }) {
-                        json.member(kind) { Self.write(schema, &$0) }
-                    }
-                }
-            }
+        let kinds: [(String, [JSONMembers])] = schemas.sorted { $0.key < $1.key }.map { kind, schema in
+            (kind, schema.attributes.map { ["name": $0.name, "type": $0.type.name, "list": $0.isList] })
         }
-        return Payload(json.bytes)
-    }
-
-    private static func write(_ schema: AttributeSchema, _ json: inout JSONText) {
-        json.array { json in
-            for attribute in schema.attributes {
-                json.element { json in
-                    json.object { json in
-                        json.member("name") { $0.string(attribute.name) }
-                        json.member("type") { $0.string(attribute.type.name) }
-                        json.member("list") { $0.raw("\(attribute.isList)") }
-                    }
-                }
-            }
-        }
+        return .object(["kinds": JSONMembers(pairs: kinds.map { ($0, $1) })])
     }
 }

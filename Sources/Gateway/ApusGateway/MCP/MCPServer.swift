@@ -16,20 +16,19 @@ package struct MCPServer: Sendable {
     private static let currentVersion = "2026-07-28"
     /// The supported earlier revisions, newest first.
     private static let earlierVersions = ["2025-11-25", "2025-06-18", "2025-03-26"]
-    private static let versionList =
-        "[\"" + ([currentVersion] + earlierVersions).joined(separator: "\",\"") + "\"]"
+    private static let versions: [String] = [currentVersion] + earlierVersions
     private static let prefix = "io.modelcontextprotocol/"
-    private static let capabilities = #"{"tools":{}}"#
+    private static let capabilities: JSONValue = ["tools": [:]]
     /// The maximum length of a tool name that the major model providers accept.
     private static let nameBytesMax = 64
 
     private var tools: [MCPTool] = []
     private var indices: [String: Int] = [:]
-    private let serverInfo: String
+    private let serverInfo: JSONValue
 
     /// Creates a server. Renames tools whose names are duplicates or would be rejected by model providers.
     package init(tools: [MCPTool], version: String) {
-        serverInfo = #"{"name":"apus","version":"\#(version)"}"#
+        serverInfo = .ordered(["name": "apus", "version": version])
         let counts = Dictionary(tools.map { ($0.name, 1) }, uniquingKeysWith: +)
         for var tool in tools {
             let plain = String(
@@ -104,12 +103,8 @@ package struct MCPServer: Sendable {
             return nil
         }
         guard version == Self.currentVersion else {
-            var data = JSONText()
-            data.object { json in
-                json.member("supported") { $0.raw(Self.versionList) }
-                json.member("requested") { $0.string(version ?? "") }
-            }
-            return call.failure(.unsupportedVersion, "unsupported protocol version", data: data.bytes)
+            let data: JSONMembers = ["supported": Self.versions, "requested": version ?? ""]
+            return call.failure(.unsupportedVersion, "unsupported protocol version", data: data)
         }
         guard !call.isCurrent || meta[Self.prefix + "clientCapabilities"] == nil else { return nil }
         let text = "params._meta needs \(Self.prefix)protocolVersion and \(Self.prefix)clientCapabilities"
@@ -122,30 +117,19 @@ package struct MCPServer: Sendable {
         switch (method, call.isCurrent) {
         case ("initialize", false):
             let offered = parameters["protocolVersion"]?.string
-            return call.success { json in
-                json.member("protocolVersion") {
-                    $0.string(Self.earlierVersions.first { $0 == offered } ?? Self.earlierVersions[0])
-                }
-                json.member("capabilities") { $0.raw(Self.capabilities) }
-                json.member("serverInfo") { $0.raw(serverInfo) }
-            }
-        case ("ping", false): return call.success { _ in }
+            let version = Self.earlierVersions.first { $0 == offered } ?? Self.earlierVersions[0]
+            return call.success([
+                "protocolVersion": version, "capabilities": Self.capabilities, "serverInfo": serverInfo,
+            ])
+        case ("ping", false): return call.success([:])
         case ("server/discover", true):
-            return call.success(isCacheable: true) { json in
-                json.member("supportedVersions") { $0.raw(Self.versionList) }
-                json.member("capabilities") { $0.raw(Self.capabilities) }
-                json.member("_meta") { $0.raw(#"{"\#(Self.prefix)serverInfo":\#(serverInfo)}"#) }
-            }
+            let meta: JSONMembers = [Self.prefix + "serverInfo": serverInfo]
+            return call.success(
+                ["supportedVersions": Self.versions, "capabilities": Self.capabilities, "_meta": meta],
+                isCacheable: true)
         case ("tools/list", _):
-            return call.success(isCacheable: true) { json in
-                json.member("tools") { json in
-                    json.array { json in
-                        for tool in tools where isVisible(tool.kind) {
-                            json.element { $0.object(tool.define) }
-                        }
-                    }
-                }
-            }
+            return call.success(
+                ["tools": tools.filter { isVisible($0.kind) }.map(\.definition)], isCacheable: true)
         default: return call.failure(.methodNotFound, "unknown method \(method.prefix(100))")
         }
     }
@@ -173,35 +157,18 @@ struct MCPCall {
         if group == "node" || group == "access" && answer.status != .forbidden { return answer }
         let body =
             startsRun && !isError ? Array(#"{"created":\#(answer.status == .created)}"#.utf8) : answer.body
-        return success { json in
-            json.member("content") { json in
-                json.array { json in
-                    json.element { json in
-                        json.object { json in
-                            json.member("type") { $0.string("text") }
-                            json.member("text") { $0.string(String(decoding: body, as: UTF8.self)) }
-                        }
-                    }
-                }
-            }
-            if !isError { json.member("structuredContent") { $0.raw(body) } }
-            json.member("isError") { $0.raw("\(isError)") }
-        }
+        let content: [JSONMembers] = [["type": "text", "text": Payload(body).text]]
+        let structured = isError ? nil : Payload(body).verbatim
+        return success(["content": content, "structuredContent": structured, "isError": isError])
     }
 
-    func success(isCacheable: Bool = false, _ members: (inout JSONText) -> Void) -> HTTPAnswer {
-        response(.ok, "result") { json in
-            members(&json)
-            guard isCurrent else { return }
-            json.member("resultType") { $0.string("complete") }
-            guard isCacheable else { return }
-            json.member("ttlMs") { $0.raw("60000") }
-            // The list of tools depends on the token.
-            json.member("cacheScope") { $0.string("private") }
-        }
+    func success(_ members: JSONMembers, isCacheable: Bool = false) -> HTTPAnswer {
+        // The cache is private, because the list of tools depends on the token.
+        let caching: JSONMembers = isCacheable ? ["ttlMs": 60_000, "cacheScope": "private"] : [:]
+        return response(.ok, "result", isCurrent ? members + ["resultType": "complete"] + caching : members)
     }
 
-    func failure(_ failure: Failure, _ message: String, data: [UInt8]? = nil) -> HTTPAnswer {
+    func failure(_ failure: Failure, _ message: String, data: JSONMembers? = nil) -> HTTPAnswer {
         let status: HTTPResponseStatus =
             switch failure {
             // In the earlier revisions, 404 means that the session has ended.
@@ -209,22 +176,11 @@ struct MCPCall {
             case .invalidParameters: isCurrent ? .badRequest : .ok
             default: .badRequest
             }
-        return response(status, "error") { json in
-            json.member("code") { $0.raw(String(failure.rawValue)) }
-            json.member("message") { $0.string(message) }
-            if let data { json.member("data") { $0.raw(data) } }
-        }
+        return response(status, "error", ["code": failure.rawValue, "message": message, "data": data])
     }
 
-    private func response(
-        _ status: HTTPResponseStatus, _ name: String, _ members: (inout JSONText) -> Void
-    ) -> HTTPAnswer {
-        var json = JSONText()
-        json.object { json in
-            json.member("jsonrpc") { $0.string("2.0") }
-            json.member("id") { $0.raw(id.bytes) }
-            json.member(name) { $0.object(members) }
-        }
-        return HTTPAnswer(status: status, body: json.bytes)
+    private func response(_ status: HTTPResponseStatus, _ name: String, _ body: JSONMembers) -> HTTPAnswer {
+        HTTPAnswer(
+            status: status, body: Payload.object(["jsonrpc": "2.0", "id": id.verbatim, name: body]).bytes)
     }
 }

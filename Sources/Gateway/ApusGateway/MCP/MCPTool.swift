@@ -82,30 +82,20 @@ package struct MCPTool: Sendable {
             + (waits ? [("waitSeconds", wait)] : [])
     }
 
-    /// Writes the tool's entry in `tools/list`.
-    func define(in json: inout JSONText) {
-        json.member("name") { $0.string(name) }
-        json.member("description") { $0.string(description) }
-        json.member("inputSchema") { json in
-            json.object { json in
-                json.member("type") { $0.string("object") }
-                json.member("properties") { json in
-                    json.object { json in
-                        for option in options { json.member(option.name) { $0.raw(option.schema) } }
-                        if let inputSchema { json.member("input") { $0.raw(inputSchema) } }
-                    }
-                }
-                let needsInput = inputSchema != nil && operation != .startRun
-                json.member("required") { $0.raw(needsInput ? #"["key","input"]"# : #"["key"]"#) }
-                json.member("additionalProperties") { $0.raw("false") }
-            }
+    /// The tool's entry in `tools/list`.
+    var definition: JSONMembers {
+        func object(_ properties: JSONMembers) -> JSONMembers {
+            ["type": "object", "properties": properties]
         }
-        if let outputSchema {
-            json.member("outputSchema") {
-                $0.raw(Array(#"{"type":"object","properties":{"output":"#.utf8) + outputSchema + "}}".utf8)
-            }
-        }
-        json.member("annotations") { $0.raw(#"{"readOnlyHint":\#(isReadOnly)}"#) }
+        let properties = JSONMembers(pairs: options.map { ($0.name, Payload($0.schema).verbatim) })
+        let input = object(properties + ["input": inputSchema.map { Payload($0).verbatim }])
+        let required = inputSchema != nil && operation != .startRun ? ["key", "input"] : ["key"]
+        return [
+            "name": name, "description": description,
+            "inputSchema": input + ["required": required, "additionalProperties": false],
+            "outputSchema": outputSchema.map { object(["output": Payload($0).verbatim]) },
+            "annotations": ["readOnlyHint": isReadOnly] as JSONMembers,
+        ]
     }
 
     // MARK: Calls

@@ -51,6 +51,10 @@ extension Payload {
     package static func object(_ members: JSONMembers) -> Payload { Payload(encoding: members) }
 }
 
+extension ActorAddress {
+    package var members: JSONMembers { ["kind": kind.name, "key": key.parts] }
+}
+
 extension JSONValue {
     /// An object whose members keep their order, as the value of a document's member.
     package static func ordered(_ members: JSONMembers) -> Self {

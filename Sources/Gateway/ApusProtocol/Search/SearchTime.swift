@@ -36,7 +36,7 @@ public enum SearchTime: Hashable, Sendable {
 
     var text: String {
         switch self {
-        case .at(let time): JSONText.text(ofTime: time.rawValue) ?? "9999-12-31T23:59:59.999Z"
+        case .at(let time): time.rawValue.instant.text ?? "9999-12-31T23:59:59.999Z"
         case .ago(let age): "\(UInt32(clamping: age.components.seconds))s"
         }
     }

@@ -150,7 +150,7 @@ struct ActorRestore {
     private func parkAndSave(
         in replaced: ReplacedImages, isUndo: Bool, check: (ActorImage) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> (staysParked: Bool, isNew: Bool) {
-        let parked: Outcome
+        let parked: SteeringOutcome
         do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
             guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
             try await replaced.keep(ActorImage(), isUndo: isUndo, staysParked: false)
@@ -179,17 +179,12 @@ struct ActorRestore {
         return (staysParked, true)
     }
 
-    private struct Outcome: Decodable {
-        var changed: Bool
-        var detail: String
-    }
-
-    private func steer(_ command: Steering.Command) async throws(OperatorFailure) -> Outcome {
-        struct Answer: Decodable { var output: Outcome }
+    private func steer(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {
         let steering = Steering(command, by: person)
-        let bytes = try await node.send(
-            .POST, "\(address.requestPath)/actions/\(steering.action)", steering.document.bytes)
-        return try node.decode(Answer.self, from: bytes).output
+        let json = try await node.perform(
+            .steer(steering), on: address, onceWithin: NodeConnection.responseTimeout)
+        // A command without a route is sent as an action, whose output is wrapped.
+        return try node.decode(from: Payload(json)["output"]?.bytes ?? json)
     }
 }
 

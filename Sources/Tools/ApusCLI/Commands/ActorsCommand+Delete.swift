@@ -77,12 +77,6 @@ private struct ActorDeletion: Sendable {
         case rejected(String)
     }
 
-    private struct Description: Decodable, Sendable {
-        struct Run: Decodable { var status: String }
-        var run: Run?
-        var kept: Bool?
-    }
-
     /// The number of actors to delete concurrently, which lets the deletions share commits.
     static let batchSize = 16
 
@@ -94,7 +88,8 @@ private struct ActorDeletion: Sendable {
 
     /// Deletes one actor. `status` is its run status when it was listed, or `nil` if it was named directly.
     func delete(_ address: ActorAddress, listedAs status: String?) async throws(OperatorFailure) -> Outcome {
-        let actor: Description = try node.decode(from: await node.sendWithRetries(.GET, address.requestPath))
+        let actor: ActorDocument = try node.decode(
+            from: await node.sendWithRetries(.GET, address.requestPath))
         if actor.kept == true, !includesKept { return .kept }
         // An operator may have recovered or restarted the run in the meantime.
         if let status, ["completed", "failed", "cancelled"].contains(status), status != actor.run?.status {
@@ -130,12 +125,6 @@ private struct ActorDeletion: Sendable {
 
 /// Prints a line for each actor, and a summary.
 private struct DeletionReport {
-    private struct Line: Encodable {
-        var kind: String
-        var key: [String]
-        var detail: String
-    }
-
     /// A preview in text form names at most this many actors.
     private static let previewedMax = 20
 
@@ -164,8 +153,7 @@ private struct DeletionReport {
         }
         count += 1
         if isJSON {
-            let line = Line(kind: address.kind.name, key: address.key.parts, detail: detail)
-            Console.print(json: Array(try JSONEncoder().encode(line)))
+            Console.print(json: Payload.object(address.members + ["detail": detail]).bytes)
         } else if !isPreview || count <= Self.previewedMax {
             Console.print("\(address)  \(Phrases.oneLine(detail))")
         }

@@ -35,14 +35,4 @@ struct AuditCommand: AsyncParsableCommand {
     }
 }
 
-private struct AuditPage: Decodable, Sendable {
-    struct Entry: Decodable, Sendable {
-        var at: Instant
-        var by: String
-        var from: String
-        var command: String
-        var actor: String?
-        var result: String
-    }
-    var entries: [Entry]
-}
+private struct AuditPage: Decodable, Sendable { var entries: [AuditDocument] }

@@ -27,7 +27,7 @@ struct BusiestCommand: AsyncParsableCommand {
                 documents.append(try member.decode(from: await member.get("/busiest?limit=\(limit)")))
             }
             let load = LoadDocument(merging: documents, limit: limit)
-            if common.json { return Console.print(json: load.payload.bytes) }
+            if common.json { return Console.print(json: Payload(encoding: load).bytes) }
             Console.print(Self.text(of: load, .automatic))
         }
     }

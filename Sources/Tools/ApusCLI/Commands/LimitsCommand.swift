@@ -79,9 +79,7 @@ struct LimitsCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            var json = JSONText()
-            json.object(try rule.writeMembers)
-            try await target.send(.POST, json.bytes, common)
+            try await target.send(.POST, Payload(encoding: rule.document).bytes, common)
         }
     }
 

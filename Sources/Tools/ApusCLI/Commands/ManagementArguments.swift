@@ -23,7 +23,7 @@ struct ManagementArguments: ParsableArguments {
         if let address = try actors.only {
             return try await common.perform { node in
                 let document = try await node.steer(address, steering)
-                let outcome: OutcomeDocument = try node.decode(from: document)
+                let outcome: SteeringOutcome = try node.decode(from: document)
                 if common.json { return Console.print(json: document) }
                 Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
             }
@@ -46,7 +46,7 @@ struct ManagementArguments: ParsableArguments {
     ) async throws {
         let resultText: String
         do throws(OperatorFailure) {
-            let outcome: OutcomeDocument = try node.decode(from: await node.steer(address, steering))
+            let outcome: SteeringOutcome = try node.decode(from: await node.steer(address, steering))
             if outcome.changed { counts.changed += 1 } else { counts.same += 1 }
             resultText = outcome.detail
         } catch {
@@ -55,21 +55,8 @@ struct ManagementArguments: ParsableArguments {
             resultText = "rejected: \(error)"
         }
         guard common.json else { return Console.print("\(address)  \(Phrases.oneLine(resultText))") }
-        let line = CommandResultLine(kind: address.kind.name, key: address.key.parts, detail: resultText)
-        Console.print(json: Array(try JSONEncoder().encode(line)))
+        Console.print(json: Payload.object(address.members + ["detail": resultText]).bytes)
     }
-}
-
-/// The response to a management command.
-private struct OutcomeDocument: Decodable, Sendable {
-    var changed: Bool
-    var detail: String
-}
-
-private struct CommandResultLine: Encodable {
-    var kind: String
-    var key: [String]
-    var detail: String
 }
 
 extension NodeConnection {

@@ -122,16 +122,7 @@ struct RunSnapshot: Sendable {
     init(
         _ node: NodeConnection, _ address: ActorAddress, _ document: Payload, _ entries: [Payload]
     ) throws(OperatorFailure) {
-        var history = JSONText()
-        history.object { json in
-            json.member("kind") { $0.string(address.kind.name) }
-            json.member("key") { json in
-                json.array { json in for part in address.key.parts { json.element { $0.string(part) } } }
-            }
-            json.member("entries") { json in
-                json.array { json in for entry in entries { json.element { $0.raw(entry.bytes) } } }
-            }
-        }
+        let history = Payload.object(address.members + ["entries": entries.map(\.verbatim)])
         let actor = try node.decode(ActorDocument.self, from: document.bytes)
         text = RunText(actor: actor, history: try node.decode(HistoryDocument.self, from: history.bytes))
         json = Self.json(document.bytes, history.bytes)

@@ -25,14 +25,14 @@ struct SchedulesCommand: AsyncParsableCommand {
                 if let kind { search.filter.kinds = [kind] }
                 repeat {
                     let bytes = try await node.get(search.path)
-                    let page: SchedulesPage = try node.decode(from: bytes)
+                    let page: RunsDocument<RunDocument> = try node.decode(from: bytes)
                     if common.json { Console.print(json: bytes) }
                     for actor in page.actors {
                         for schedule in actor.schedules ?? [] {
                             table.add([ActorText.name(kind: actor.kind, actor.key)] + schedule.cells)
                         }
                     }
-                    search.after = page.more ? page.next.flatMap(SearchPosition.init) : nil
+                    search.after = try page.following
                 } while search.after != nil
                 guard !common.json else { return }
                 Console.print(table.isEmpty ? ["no schedules"] : table.lines(.automatic))
@@ -50,7 +50,7 @@ struct SchedulesCommand: AsyncParsableCommand {
         func run() async throws {
             let address = try target.address
             try await common.perform { node in
-                let actor: SchedulesPage.Actor = try node.decode(from: await node.actor(address))
+                let actor: ActorDocument = try node.decode(from: await node.actor(address))
                 let (document, bytes) = try await node.read(ListFirings(), of: address)
                 if common.json { return Console.print(json: bytes) }
                 var table = TextTable([
@@ -81,18 +81,6 @@ struct SchedulesCommand: AsyncParsableCommand {
 
         func run() async throws { try await target.steer(.unschedule(name: name), common) }
     }
-}
-
-/// A page of actors with only their schedules.
-private struct SchedulesPage: Decodable, Sendable {
-    struct Actor: Decodable, Sendable {
-        var kind: String
-        var key: [String]
-        var schedules: [ScheduleDocument]?
-    }
-    var actors: [Actor]
-    var more: Bool
-    var next: String?
 }
 
 extension ScheduleDocument {

@@ -57,20 +57,13 @@ struct TokensCommand: AsyncParsableCommand {
         var rate: Int?
 
         func run() async throws {
-            struct TokenRequest: Encodable {
-                var may: [String]
-                var name: String?
-                var kinds: [String]
-                var keys: [String]
-                var expiresInSeconds: Int?
-                var requestsPerSecond: Int?
-            }
             let scopes = may.flatMap { $0.split(separator: ",").map(String.init) }
-            let wanted = TokenRequest(
-                may: scopes, name: name, kinds: kind, keys: key,
-                expiresInSeconds: expires.map { Int($0.seconds) }, requestsPerSecond: rate)
+            let wanted = Payload.object([
+                "may": scopes, "name": name, "kinds": kind, "keys": key,
+                "expiresInSeconds": expires.map { Int($0.seconds) }, "requestsPerSecond": rate,
+            ])
             try await common.perform { node in
-                let bytes = try await node.post("/access", wanted)
+                let bytes = try await node.send(.POST, "/access", wanted.bytes)
                 if common.json { return Console.print(json: bytes) }
                 let made: TokenDocument = try node.decode(from: bytes)
                 // Print only the token to standard output, so that scripts can capture it.
@@ -87,14 +80,10 @@ struct TokensCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            struct Page: Decodable, Sendable {
-                var tokens: [TokenDocument]
-                var revocations: [TokenDocument]?
-            }
             try await common.perform { node in
                 let bytes = try await node.get("/access")
                 if common.json { return Console.print(json: bytes) }
-                let page: Page = try node.decode(from: bytes)
+                let page: TokenDocument.Page = try node.decode(from: bytes)
                 var table = TextTable([
                     ("ID", .left), ("NAME", .left), ("SCOPES", .left), ("KINDS", .left), ("KEYS", .left),
                     ("EXPIRES", .left),
@@ -122,23 +111,14 @@ struct TokensCommand: AsyncParsableCommand {
                 let path = "/access/" + ActorKey.percentEncoded(token)
                 let bytes = try await node.send(.DELETE, path)
                 if common.json { return Console.print(json: bytes) }
-                struct Done: Decodable, Sendable { var message: String }
-                let done: Done = try node.decode(from: bytes)
+                let done: DoneDocument = try node.decode(from: bytes)
                 Console.print(done.message)
             }
         }
     }
 }
 
-private struct TokenDocument: Decodable, Sendable {
-    var id: String
-    var token: String?
-    var name: String
-    var may: [String]
-    var kinds: [String]
-    var keys: [String]
-    var expiresAt: Instant?
-
+extension TokenDocument {
     private var end: String {
         expiresAt.map { $0 < .now ? "expired" : "in \(Phrases.duration($0 - .now))" } ?? "never"
     }

@@ -1,48 +1,21 @@
 import ApusProtocol
 
-/// A limit as a node describes it, and its text for a terminal.
-package struct LimitDocument: Decodable, Sendable {
-    package struct Page: Decodable, Sendable {
-        package var limits: [LimitDocument]
-        package var more: Bool
-    }
-
-    package struct Step: Decodable, Sendable {
-        package var actor: String
-        package var step: String
-        var since: Instant
-    }
-
-    struct Rule: Decodable, Sendable {
-        var concurrency: UInt64?
-        var rate: UInt64?
-        var periodSeconds: Double?
-
-        var text: String {
-            let period = periodSeconds.map { seconds in
-                let units: [(Double, String)] = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")]
-                let unit = units.first { seconds.truncatingRemainder(dividingBy: $0.0) == 0 }
-                return unit.map { "\(Int(seconds / $0.0))\($0.1)" } ?? "\(seconds)s"
-            }
-            let parts = [concurrency.map { "\($0) at once" }, rate.map { "\($0) per \(period ?? "")" }]
-            return parts.compactMap { $0 }.joined(separator: ", ")
+extension LimitDocument.Rule {
+    var text: String {
+        let period = periodSeconds.map { seconds in
+            let units: [(Double, String)] = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")]
+            let unit = units.first { seconds.truncatingRemainder(dividingBy: $0.0) == 0 }
+            return unit.map { "\(Int(seconds / $0.0))\($0.1)" } ?? "\(seconds)s"
         }
+        let parts = [concurrency.map { "\($0) at once" }, rate.map { "\($0) per \(period ?? "")" }]
+        return parts.compactMap { $0 }.joined(separator: ", ")
     }
+}
 
-    package var key: String
-    package var concurrency: UInt64?
-    var rate: UInt64?
-    var periodSeconds: Double?
-    var rateUsed: UInt64?
-    var declared: Rule
-    var override: Rule?
-    var pausedUntil: Instant?
-    package var used: Int
-    package var waiting: Int
-    package var holders: [Step]
-    package var next: [Step]
-
-    private var rule: String { Rule(concurrency: concurrency, rate: rate, periodSeconds: periodSeconds).text }
+extension LimitDocument {
+    private var rule: String {
+        Rule { ($0.concurrency, $0.rate, $0.periodSeconds) = (concurrency, rate, periodSeconds) }.text
+    }
 
     package static func table(of limits: [LimitDocument]) -> [String] {
         var table = TextTable([

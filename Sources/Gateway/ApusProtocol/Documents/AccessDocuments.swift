@@ -1,0 +1,31 @@
+/// An access token. Only the response to its creation contains the secret.
+package struct TokenDocument: WireDocument {
+    package var id: String = ""
+    package var token: String?
+    package var name: String = ""
+    package var may: [String] = []
+    package var kinds: [String] = []
+    package var keys: [String] = []
+    package var createdAt: Instant = .zero
+    package var requestsPerSecond: Int?
+    package var expiresAt: Instant?
+    package init() {}
+
+    package struct Page: WireDocument {
+        package var tokens: [TokenDocument] = []
+        package var revocations: [TokenDocument]?
+        package init() {}
+    }
+}
+
+/// An entry of the audit log.
+package struct AuditDocument: WireDocument {
+    package var at: Instant = .zero
+    package var by: String = ""
+    /// The client's address.
+    package var from: String = ""
+    package var command: String = ""
+    package var actor: String?
+    package var result: String = ""
+    package init() {}
+}

@@ -1,0 +1,37 @@
+/// The response to `GET /limits/{key}`.
+package struct LimitDocument: WireDocument {
+    package var key: String = ""
+    package var concurrency: UInt64?
+    package var rate: UInt64?
+    package var periodSeconds: Double?
+    package var rateUsed: UInt64?
+    package var declared: Rule = Rule()
+    package var override: Rule?
+    package var pausedUntil: Instant?
+    package var used: Int = 0
+    package var waiting: Int = 0
+    package var holders: [Step] = []
+    package var next: [Step] = []
+    package init() {}
+
+    package struct Rule: WireDocument {
+        package var concurrency: UInt64?
+        package var rate: UInt64?
+        package var periodSeconds: Double?
+        package init() {}
+    }
+
+    package struct Step: WireDocument {
+        package var actor: String = ""
+        package var step: String = ""
+        package var since: Instant = .zero
+        package var cost: UInt64 = 0
+        package init() {}
+    }
+
+    package struct Page: WireDocument {
+        package var limits: [LimitDocument] = []
+        package var more: Bool = false
+        package init() {}
+    }
+}

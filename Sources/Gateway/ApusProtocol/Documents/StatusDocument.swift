@@ -1,0 +1,27 @@
+/// The response to `GET /status`.
+package struct StatusDocument: WireDocument {
+    package var node: UInt64 = 0
+    package var cluster: String = ""
+    package var store: String = ""
+    package var incarnation: UInt32 = 0
+    package var partitions: Int = 0
+    package var partitionsServed: Int?
+    package var startedAt: Instant = .zero
+    package var kinds: [String] = []
+    package var actorsAwake: Int = 0
+    package var timers: Int = 0
+    package var records: UInt64 = 0
+    package var requests: UInt64 = 0
+    package var steps: UInt64 = 0
+    package var wakes: UInt64 = 0
+    package var creations: UInt64 = 0
+    package var hibernations: UInt64 = 0
+    package var runsEnded: UInt64?
+    package var repliesRepeated: UInt64 = 0
+    package var messagesSent: UInt64?
+    package var messagesReceived: UInt64?
+    package var messagesUndelivered: UInt64?
+    package var answersDropped: UInt64?
+    package var backlogBytes: UInt64 = 0
+    package init() {}
+}
