@@ -268,7 +268,12 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         connections = ConnectionRules(definition)
     }
 
-    var handlesCancellation: Bool { Definition.CancelOutput.self != NoCancelHandler.self }
+    var handlesCancellation: Bool {
+        Definition.CancelOutput.self != NoCancelHandler.self || !cleanupHooks.isEmpty
+    }
+    let cleanupHooks: [any CleanupHook] = DeclarationTable<Definition.Queues>.shared.members.compactMap {
+        $0.declared as? any CleanupHook
+    }
 
     var diagnostics: [String] {
         NearMisses.all(in: definition, named: name) + onRequestWarnings + authorizeWarnings
@@ -420,8 +425,13 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     }
 
     package func cancel(_ cancellation: RunCancellation, now: Timestamp) throws -> TurnEffects {
-        try turn(now: now) { turn in _ = try kind.definition.onCancel(&turn, cancellation) }.effects
+        try turn(now: now) { turn in
+            _ = try kind.definition.onCancel(&turn, cancellation)
+            for hook in kind.cleanupHooks { try hook.cleanUp(&turn) }
+        }.effects
     }
+
+    var address: ActorAddress { get throws { ActorAddress(kind: try ActorKind(kind.name), key: key) } }
 
     package func perform(
         _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?

@@ -59,7 +59,7 @@ private enum RegistryTables {
 
 extension ActorAddress {
     /// Returns the address of an actor. Throws if the kind is not registered or the key is invalid.
-    static func of<R: Registry, Definition: DurableActor>(
+    package static func of<R: Registry, Definition: DurableActor>(
         _ kind: KeyPath<R, Definition>, _ key: [String]
     ) throws(ActorError) -> ActorAddress {
         let name = try RegistryTable<R>.shared.name(of: kind)

@@ -64,6 +64,8 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func release(_ child: ActorAddress) async throws
     /// Excludes all earlier steps from compensation (W50).
     @concurrent func checkpoint(_ name: String, in scope: WorkflowCore.Node) async throws
+    /// Returns the recorded operations of a scope that the replay has not reached.
+    @concurrent func remainingOperations(in scope: WorkflowCore.Node) async throws -> [String: OperationKind]
     /// Enters an `attempt` scope, whose failure can be returned as a value (W44).
     @concurrent func enterScope(
         _ name: String, in scope: WorkflowCore.Node
@@ -208,6 +210,7 @@ package struct TurnRequest: Sendable {
     package var body: @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
     /// The message that the turn's value completes.
     package var answering: (message: TakenMessage, node: WorkflowCore.Node, index: Int)?
+    package let failsIfOversized: Bool = OversizedTurn.fails
 }
 
 package struct ForkRequest: Sendable {

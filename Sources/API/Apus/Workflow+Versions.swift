@@ -4,7 +4,7 @@ import ApusWorkflowCore
 public enum RemovedOperation: Sendable {
     case step, turn, sleep, next, loop, join, race, attempt, call, send, checkpoint, version
 
-    fileprivate var kind: OperationKind {
+    var kind: OperationKind {
         switch self {
         case .step: .step
         case .turn: .turn

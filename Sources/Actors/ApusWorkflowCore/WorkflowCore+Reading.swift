@@ -1,5 +1,16 @@
 /// Read-only queries for observers of a run.
 extension WorkflowCore {
+    /// Returns the recorded operations of a scope that the code has not reached, by name.
+    package func unvisitedOperations(in scope: Node) -> [String: OperationKind] {
+        guard items[Int(scope.index)].unvisited > 0 else { return [:] }
+        var found: [String: OperationKind] = [:]
+        for case (.name(let name), let child) in items[Int(scope.index)].children
+        where !items[Int(child)].visited {
+            found[name] = items[Int(child)].entry?.operation.kind ?? holder(child)
+        }
+        return found
+    }
+
     /// The retained entries inside of a scope, in the order of their sequence numbers.
     package func entries(under scope: HistoryPath) -> [HistoryEntry] {
         var index: Int32 = 0

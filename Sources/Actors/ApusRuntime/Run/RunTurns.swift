@@ -31,7 +31,8 @@ struct RunTurns {
                 try request.body(run.now)
             }
         } catch {
-            if let reason = Self.stallReason(for: error) { throw run.stall(reason, cause: error) }
+            let fails = request.failsIfOversized && (error as? ActorError)?.code == "too_large"
+            if !fails, let reason = Self.stallReason(for: error) { throw run.stall(reason, cause: error) }
             let failure = run.host.turns.failureRecord(of: error)
             let thrown = run.steps.error(at: node, failure)
             return run.host.record([run.entry(.turn(.failed(failure)), at: node)]) {

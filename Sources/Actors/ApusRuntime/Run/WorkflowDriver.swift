@@ -124,6 +124,13 @@ final class WorkflowDriver: RunDriver {
         try await run.operation { try self.run.compensations.checkpoint(name, in: scope, $0) }
     }
 
+    @concurrent func remainingOperations(in scope: Node) async throws -> [String: OperationKind] {
+        try await run.immediately {
+            try self.run.requireOpen(scope)
+            return self.run.state.core.history.unvisitedOperations(in: scope)
+        }
+    }
+
     @concurrent func digest(_ bytes: [UInt8], in scope: Node) async throws -> InputDigest {
         try await run.immediately { try self.scopes.digest(bytes, in: scope) }
     }

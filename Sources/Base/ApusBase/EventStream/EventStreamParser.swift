@@ -11,6 +11,10 @@ package struct EventStreamParser: Sendable {
     private var data: [UInt8] = []
     private var name = ""
     private var id: String?
+    /// The ID of the last complete event, even if that event had no data.
+    package private(set) var lastEventID: String?
+    /// The reconnection delay that the server has requested.
+    package private(set) var retryMillis: UInt32?
     private var isFirstLine = true
     private var followsCarriageReturn = false
 
@@ -48,6 +52,7 @@ package struct EventStreamParser: Sendable {
             data.append(Self.lineFeed)
         case "event": name = String(decoding: value, as: UTF8.self)
         case "id" where !value.contains(0): id = value.isEmpty ? nil : String(decoding: value, as: UTF8.self)
+        case "retry": retryMillis = UInt32(String(decoding: value, as: UTF8.self)) ?? retryMillis
         default: break
         }
         return nil
@@ -55,6 +60,7 @@ package struct EventStreamParser: Sendable {
 
     private mutating func finishEvent() -> ServerSentEvent? {
         defer { (data, name) = ([], "") }
+        lastEventID = id
         guard !data.isEmpty else { return nil }
         return ServerSentEvent(
             name: name.isEmpty ? "message" : name, data: String(decoding: data.dropLast(), as: UTF8.self),

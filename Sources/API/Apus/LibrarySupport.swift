@@ -1,0 +1,44 @@
+import ApusBase
+import ApusProtocol
+
+/// A queue declaration through which a library cleans up, whichever hooks the actor itself implements.
+package protocol CleanupHook: Sendable {
+    /// Runs in the turn of `onCancel`.
+    func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws
+}
+
+/// The handling of a workflow turn that exceeds the size limit of the state or of a record.
+package enum OversizedTurn {
+    /// Whether such a turn of the current task fails. By default, it stalls the run.
+    @TaskLocal package static var fails: Bool = false
+}
+
+extension Workflow {
+    /// Returns the recorded operations of this scope that the replay has not reached, by name.
+    ///
+    /// A library uses them to skip the operations of a configuration that a deploy has changed.
+    package func remainingOperations() async throws -> [String: RemovedOperation] {
+        let all: [RemovedOperation] = [
+            .step, .turn, .sleep, .next, .loop, .join, .race, .attempt, .call, .send, .checkpoint, .version,
+        ]
+        return try await driver.remainingOperations(in: scope).compactMapValues { kind in
+            all.first { $0.kind == kind }
+        }
+    }
+}
+
+extension ActionCall {
+    /// Creates a call of an action whose actor type is not known statically.
+    package init(_ action: String, _ input: some Encodable) {
+        self.init(name: .success(action), input: Result { try PayloadCoding.encode(input) })
+    }
+}
+
+extension ActionContext {
+    package var address: ActorAddress { get throws { try instance.address } }
+
+    /// Calls an action of the actor at an address.
+    package func call<Output>(_ call: ActionCall<Output>, at target: ActorAddress) async throws -> Output {
+        try PayloadCoding.decode(Output.self, from: try await driver.call(OutgoingCall(call, of: target)))
+    }
+}
