@@ -122,7 +122,8 @@ let package = Package(
         .target(
             name: "ApusNode",
             dependencies: [
-                "Apus", "ApusBase", "ApusClientTLS", "ApusClusterCore", "ApusGateway", "ApusMesh",
+                "Apus", "ApusBackup", "ApusS3", "ApusBase", "ApusClientTLS", "ApusClusterCore", "ApusGateway",
+                "ApusMesh",
                 "ApusProtocol", "ApusRuntime", "ApusServer", "ApusTransport", "CApusTraps", argumentParser,
                 lifecycle, logging, metrics, nioCore, nioTLS,
                 .target(name: "ApusHTTP", condition: .when(traits: ["JWT"])),
@@ -134,7 +135,8 @@ let package = Package(
         .target(
             name: "ApusServer",
             dependencies: [
-                "Apus", "ApusBase", "ApusCluster", "ApusClusterCore", "ApusCrypto", "ApusGateway", "ApusMesh",
+                "Apus", "ApusBackup", "ApusBase", "ApusCluster", "ApusClusterCore", "ApusCrypto",
+                "ApusGateway", "ApusMesh",
                 "ApusProtocol", "ApusReplicationCore", "ApusRuntime", "ApusStorage", "ApusTransport",
                 logging, nioHTTP1,
             ], path: "Sources/API/ApusServer", swiftSettings: settings),
@@ -183,6 +185,19 @@ let package = Package(
                 "ApusBase", "ApusReplicationCore", "ApusWorkflowCore", "CApusSQLite", "CApusSupport",
                 "CApusVFS", deque,
             ], path: "Sources/Storage/ApusStorage", swiftSettings: settings),
+        .target(
+            name: "ApusBackup",
+            dependencies: [
+                "ApusBase", "ApusCrypto", "ApusProtocol", "ApusReplicationCore", "ApusStorage",
+                "ApusTransport", logging,
+            ],
+            path: "Sources/Storage/ApusBackup", swiftSettings: settings),
+        .target(
+            name: "ApusS3",
+            dependencies: [
+                "ApusBackup", "ApusBase", "ApusCrypto", "ApusTransport", argumentParser,
+                .target(name: "ApusHTTP", condition: .when(traits: ["TLS"])),
+            ], path: "Sources/Storage/ApusS3", swiftSettings: settings),
         .systemLibrary(
             name: "CApusSQLite", path: "Sources/Storage/CApusSQLite", pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"]), .brew(["sqlite"])]),
@@ -238,10 +253,10 @@ let package = Package(
         .target(
             name: "ApusCLI",
             dependencies: [
-                "ApusActorCore", "ApusBase", "ApusClient", "ApusClientTLS", "ApusCrypto", "ApusProtocol",
+                "ApusActorCore", "ApusBackup", "ApusS3", "ApusBase", "ApusClient", "ApusClientTLS",
+                "ApusCrypto", "ApusProtocol",
                 "ApusStorage", "ApusTransport", "ApusWorkflowCore", "CApusTemplate", argumentParser, nioHTTP1,
                 "ApusMesh",
-                .target(name: "ApusHTTP", condition: .when(traits: ["TLS"])),
             ], path: "Sources/Tools/ApusCLI", swiftSettings: settings),
         .executableTarget(
             name: "ApusCommand", dependencies: ["ApusCLI", argumentParser], path: "Sources/Tools/ApusCommand",

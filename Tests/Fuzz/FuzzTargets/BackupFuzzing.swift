@@ -1,4 +1,5 @@
-import ApusCLI
+import ApusBackup
+import ApusS3
 
 extension FuzzTarget {
     static let pageIndex = FuzzTarget(

@@ -124,8 +124,8 @@ struct FuzzTests {
         "ApusStorage/PartitionStore/Formats/KeyCoding": "KeyCoding",
         "ApusCluster/RenewalFrame": "RenewalFrame",
         "ApusStorage/PartitionStore/Formats/ActorImage": "ActorImage",
-        "ApusCLI/Backup/Pages/PageIndex": "PageIndex",
-        "ApusCLI/Backup/BackupManifest": "BackupDocuments",
+        "ApusBackup/Pages/PageIndex": "PageIndex",
+        "ApusBackup/BackupManifest": "BackupDocuments",
         "ApusStorage/PartitionStore/Formats/Witness": "Witness",
         // These read only rows and records that have already been verified.
         "ApusRuntime/MemoryStore/MemoryStore": "JournalRecord",

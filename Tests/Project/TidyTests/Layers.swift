@@ -30,7 +30,7 @@ enum Layers {
         .authoring: ["Apus", "ApusModels", "ApusTracing", "ApusProviders/Wire"],
         .host: [
             "ApusAgents", "ApusCluster", "ApusGateway", "ApusHTTP", "ApusProviders", "ApusRuntime",
-            "ApusServer",
+            "ApusBackup", "ApusS3", "ApusServer",
         ],
         .client: ["ApusClient"],
         .program: ["ApusCLI", "ApusCommand", "ApusLoad", "ApusNode", "ApusTesting"],

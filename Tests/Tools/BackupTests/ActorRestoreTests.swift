@@ -9,6 +9,7 @@ import Logging
 import TestAids
 import Testing
 
+@testable import ApusBackup
 @testable import ApusCLI
 
 private struct Ledger: DurableActor {

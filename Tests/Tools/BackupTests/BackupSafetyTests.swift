@@ -12,6 +12,7 @@ import Logging
 import NIOHTTP1
 import Testing
 
+@testable import ApusBackup
 @testable import ApusCLI
 
 private struct Note: DurableActor {
@@ -123,7 +124,7 @@ final class BackupSafetyTests {
     }
 
     @Test("A folder name may contain a colon", arguments: ["./s3:/b", "/mnt/a://b", "daily:1"])
-    func folders(path: String) { #expect(BackupFolder.validationError(to: path) == nil) }
+    func folders(path: String) { #expect(LocalStore.validationError(to: path) == nil) }
 
     @Test("The path of an actor whose key ends in route words reaches that actor")
     func routeWords() throws {

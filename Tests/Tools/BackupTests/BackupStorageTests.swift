@@ -7,7 +7,9 @@ import Logging
 import PythonPrograms
 import Testing
 
+@testable import ApusBackup
 @testable import ApusCLI
+@testable import ApusS3
 
 private struct Archivist: DurableActor {
     struct State: DurableState {

@@ -8,6 +8,7 @@ import Foundation
 import Logging
 import Testing
 
+@testable import ApusBackup
 @testable import ApusCLI
 
 private struct Payment: Codable, Sendable {

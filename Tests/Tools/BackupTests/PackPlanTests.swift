@@ -1,6 +1,7 @@
 import ApusBase
 import Testing
 
+@testable import ApusBackup
 @testable import ApusCLI
 
 @Suite("Pages of incremental backups")

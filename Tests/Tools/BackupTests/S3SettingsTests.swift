@@ -4,6 +4,8 @@ import ArgumentParser
 import Foundation
 import Testing
 
+@testable import ApusS3
+@testable import ApusBackup
 @testable import ApusCLI
 
 /// None of these tests sends a request.

@@ -1,3 +1,4 @@
+import ApusBackup
 import ApusBase
 import ApusProtocol
 import ApusStorage

@@ -1,3 +1,5 @@
+import ApusBackup
+import ApusS3
 import Foundation
 
 /// A folder with backups, on disk or in a bucket: a manifest for each backup, named by its time, and the
@@ -16,13 +18,6 @@ struct BackupFolder: Sendable {
 
     var path: String { store.location }
     var archive: PartitionArchive { PartitionArchive(store: store) }
-
-    /// Returns an error message if the path is empty or is a URL, which would be treated as a relative path.
-    static func validationError(to path: String) -> String? {
-        guard !path.isEmpty else { return "the folder name is empty; expected a folder on this machine" }
-        guard path.prefixMatch(of: /\s*[A-Za-z][A-Za-z0-9+.-]+:\//) != nil else { return nil }
-        return "\"\(path)\" is not a supported location; expected a folder on this machine"
-    }
 
     // MARK: Finding backups
 
@@ -186,5 +181,14 @@ struct BackupFolder: Sendable {
     /// Whether Apus created this file. Files of other applications in a shared bucket must never be deleted.
     private static func isBackupFile(_ name: String) -> Bool {
         name.wholeMatch(of: /\d+-[0-9a-f-]+\.(db|index|pages)(\.new)?|apus-[0-9A-F-]+\.new/) != nil
+    }
+}
+
+extension S3Options {
+    /// Opens a backup folder.
+    func folder(
+        at location: String, environment: [String: String] = ProcessInfo.processInfo.environment
+    ) throws(OperatorFailure) -> BackupFolder {
+        BackupFolder(store: try store(at: location, environment: environment))
     }
 }

@@ -1,3 +1,4 @@
+import ApusBackup
 import ApusBase
 import ApusStorage
 import Foundation

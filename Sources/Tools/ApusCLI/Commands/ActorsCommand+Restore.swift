@@ -1,4 +1,6 @@
+import ApusBackup
 import ApusBase
+import ApusS3
 import ApusStorage
 import ArgumentParser
 import Foundation

@@ -1,4 +1,6 @@
+import ApusBackup
 import ApusProtocol
+import ApusS3
 import ArgumentParser
 import Foundation
 
@@ -181,7 +183,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         func validate() throws {
             try s3.validate(location: folder)
-            if let validationError = BackupFolder.validationError(to: data) {
+            if let validationError = LocalStore.validationError(to: data) {
                 throw ValidationError(validationError)
             }
         }

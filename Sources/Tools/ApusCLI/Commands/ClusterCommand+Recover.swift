@@ -1,3 +1,4 @@
+import ApusBackup
 import ApusBase
 import ApusMesh
 import ApusStorage
@@ -32,7 +33,7 @@ extension ClusterCommand {
 
         func validate() throws {
             let all = directories + (data.map { [$0] } ?? [])
-            if let problem = all.compactMap(BackupFolder.validationError).first {
+            if let problem = all.compactMap(LocalStore.validationError).first {
                 throw ValidationError(problem)
             }
             guard Set(all.map { URL(filePath: $0).resolvingSymlinksInPath().path }).count == all.count else {

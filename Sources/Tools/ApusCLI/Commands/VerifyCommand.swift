@@ -1,5 +1,7 @@
+import ApusBackup
 import ApusBase
 import ApusProtocol
+import ApusS3
 import ApusStorage
 import ArgumentParser
 import Foundation

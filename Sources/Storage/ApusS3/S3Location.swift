@@ -1,3 +1,4 @@
+import ApusTransport
 import Foundation
 
 /// A backup folder in a bucket, written as `s3://BUCKET/PREFIX`.

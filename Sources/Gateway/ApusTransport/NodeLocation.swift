@@ -1,8 +1,5 @@
-import ApusTransport
-import ArgumentParser
-
 /// A node's URL as a command-line argument. The scheme defaults to `http`.
-package struct NodeLocation: Hashable, Sendable, ExpressibleByArgument, CustomStringConvertible {
+package struct NodeLocation: Hashable, Sendable, CustomStringConvertible {
     package let address: NodeAddress
 
     package var host: String { address.host }
@@ -20,5 +17,4 @@ package struct NodeLocation: Hashable, Sendable, ExpressibleByArgument, CustomSt
     }
 
     package var description: String { address.url }
-    package var defaultValueDescription: String { description }
 }

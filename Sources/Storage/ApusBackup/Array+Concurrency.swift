@@ -1,6 +1,6 @@
 extension Array where Element: Sendable {
     /// Transforms a few elements at a time, which hides the latency of object storage, and keeps the order.
-    func mapConcurrently<Output: Sendable>(
+    package func mapConcurrently<Output: Sendable>(
         _ transform: @escaping @Sendable (Element) async throws -> Output
     ) async throws -> [Output] {
         let width = 4

@@ -1,8 +1,10 @@
+import ApusBackup
+import ApusTransport
 import ArgumentParser
 import Foundation
 
 /// The settings for a backup folder in object storage.
-struct S3Options: ParsableArguments {
+package struct S3Options: ParsableArguments {
     @Option(
         name: .customLong("s3-endpoint"),
         help: ArgumentHelp(
@@ -10,14 +12,14 @@ struct S3Options: ParsableArguments {
             The URL of an S3-compatible server (default: Amazon S3). Environment: AWS_ENDPOINT_URL_S3 or \
             AWS_ENDPOINT_URL.
             """, valueName: "url"))
-    var endpoint: String?
+    package var endpoint: String?
 
     @Option(
         name: .customLong("s3-region"),
         help: ArgumentHelp(
             "The bucket's region (default: us-east-1). Environment: AWS_REGION or AWS_DEFAULT_REGION.",
             valueName: "region"))
-    var region: String?
+    package var region: String?
 
     @Option(
         name: .customLong("s3-credentials-file"),
@@ -26,12 +28,14 @@ struct S3Options: ParsableArguments {
             A credentials file in the format of the AWS CLI. Environment: AWS_SHARED_CREDENTIALS_FILE, or \
             AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the key itself.
             """, valueName: "file"), completion: .file())
-    var credentialsFile: String?
+    package var credentialsFile: String?
+
+    package init() {}
 
     /// Rejects a location that is neither a folder nor an S3 URL.
-    func validate(location: String) throws {
+    package func validate(location: String) throws {
         do { if try S3Location(location) != nil { return } } catch { throw ValidationError("\(error)") }
-        if let validationError = BackupFolder.validationError(to: location) {
+        if let validationError = LocalStore.validationError(to: location) {
             throw ValidationError(validationError + " or s3://BUCKET/PREFIX")
         }
         guard endpoint == nil, region == nil, credentialsFile == nil else {
@@ -40,10 +44,10 @@ struct S3Options: ParsableArguments {
     }
 
     /// Opens a backup folder. Each call reads the credentials again.
-    func folder(
+    package func store(
         at location: String, environment: [String: String] = ProcessInfo.processInfo.environment
-    ) throws(OperatorFailure) -> BackupFolder {
-        guard let bucket = try S3Location(location) else { return BackupFolder(path: location) }
+    ) throws(OperatorFailure) -> any BackupStore {
+        guard let bucket = try S3Location(location) else { return LocalStore(location: location) }
         #if TLS
         // Values from mounted secrets often end with a newline.
         let environment = environment.mapValues { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
@@ -53,7 +57,7 @@ struct S3Options: ParsableArguments {
             endpoint: endpoint ?? environment["AWS_ENDPOINT_URL_S3"] ?? environment["AWS_ENDPOINT_URL"],
             region: region ?? environment["AWS_REGION"] ?? environment["AWS_DEFAULT_REGION"] ?? "us-east-1",
             credentials: .load(file: credentialsFile, environment: environment))
-        return BackupFolder(store: S3Store(folder: bucket, signer: signer))
+        return S3Store(folder: bucket, signer: signer)
         #else
         throw .ended(
             """

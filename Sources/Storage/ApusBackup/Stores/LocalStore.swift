@@ -1,19 +1,29 @@
 import ApusStorage
+import ApusTransport
 import Foundation
 
 /// A backup folder in the file system.
-struct LocalStore: BackupStore {
-    let location: String
+package struct LocalStore: BackupStore {
+    package let location: String
 
-    var scratchDirectory: String { path("parts") }
+    package init(location: String) { self.location = location }
 
-    func create() throws(OperatorFailure) {
+    /// Returns an error message if the path is empty or is a URL, which would be treated as a relative path.
+    package static func validationError(to path: String) -> String? {
+        guard !path.isEmpty else { return "the folder name is empty; expected a folder on this machine" }
+        guard path.prefixMatch(of: /\s*[A-Za-z][A-Za-z0-9+.-]+:\//) != nil else { return nil }
+        return "\"\(path)\" is not a supported location; expected a folder on this machine"
+    }
+
+    package var scratchDirectory: String { path("parts") }
+
+    package func create() throws(OperatorFailure) {
         do {
             try FileManager.default.createDirectory(atPath: path("parts"), withIntermediateDirectories: true)
         } catch { throw .ended("cannot create \(location): \(error.localizedDescription)") }
     }
 
-    func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {
+    package func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {
         guard let range else { return try translate { try StoreFile.read(path(name)) } }
         guard StoreFile.exists(path(name)) else { return nil }
         do {
@@ -24,18 +34,18 @@ struct LocalStore: BackupStore {
         } catch { throw .ended("cannot read \(path(name)): \(error.localizedDescription)") }
     }
 
-    func write(_ bytes: [UInt8], to name: String) throws(OperatorFailure) {
+    package func write(_ bytes: [UInt8], to name: String) throws(OperatorFailure) {
         try translate {
             try StoreFile.createDirectory(StoreFile.parent(of: path(name)))
             try StoreFile.replace(path(name), with: bytes, syncName: false)
         }
     }
 
-    func sync(_ directory: String) throws(OperatorFailure) {
+    package func sync(_ directory: String) throws(OperatorFailure) {
         try translate { try StoreFile.syncDirectory(path(directory)) }
     }
 
-    func list(_ directory: String) throws(OperatorFailure) -> [String: StoredFile] {
+    package func list(_ directory: String) throws(OperatorFailure) -> [String: StoredFile] {
         guard directory.isEmpty || StoreFile.exists(path(directory)) else { return [:] }
         let names: [String]
         do { names = try FileManager.default.contentsOfDirectory(atPath: path(directory)) } catch {
@@ -52,7 +62,7 @@ struct LocalStore: BackupStore {
         return files
     }
 
-    func delete(_ name: String) throws(OperatorFailure) {
+    package func delete(_ name: String) throws(OperatorFailure) {
         try translate { try StoreFile.remove(path(name)) }
     }
 

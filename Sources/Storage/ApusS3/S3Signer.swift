@@ -1,4 +1,5 @@
 #if TLS
+import ApusTransport
 import ApusCrypto
 import ApusHTTP
 import Foundation

@@ -1,7 +1,8 @@
+import ApusTransport
 import Foundation
 
 /// Storage for the files of a backup folder. Names are relative paths, such as `parts/7-00ff.pages`.
-protocol BackupStore: Sendable {
+package protocol BackupStore: Sendable {
     /// The path or URL of the backup folder.
     var location: String { get }
     /// A local directory that has room for a few partitions while a backup is created.
@@ -27,14 +28,18 @@ protocol BackupStore: Sendable {
 }
 
 extension BackupStore {
-    func read(_ name: String) async throws(OperatorFailure) -> [UInt8]? { try await read(name, range: nil) }
+    package func read(_ name: String) async throws(OperatorFailure) -> [UInt8]? {
+        try await read(name, range: nil)
+    }
 
     /// The full path or URL of a file, for messages.
-    func path(_ name: String) -> String { location + "/" + name }
+    package func path(_ name: String) -> String { location + "/" + name }
 }
 
 /// An entry of a directory listing.
-struct StoredFile: Sendable, Equatable {
-    var bytes: Int
-    var modified: Date
+package struct StoredFile: Sendable, Equatable {
+    package var bytes: Int
+    package var modified: Date
+
+    package init(bytes: Int, modified: Date) { (self.bytes, self.modified) = (bytes, modified) }
 }

@@ -1,4 +1,6 @@
 #if TLS
+import ApusBackup
+import ApusTransport
 import ApusCrypto
 import ApusHTTP
 import Foundation
@@ -115,9 +117,8 @@ struct S3Store: BackupStore {
             }
         let cause = [code, S3Listing.text(of: "Message", in: response.body.prefix(4_096))].compactMap { $0 }
         let detail = cause.isEmpty ? "" : " (\(cause.joined(separator: ": ")))"
-        throw .ended(
-            Phrases.oneLine(
-                "cannot \(action): \(signer.endpoint) returned status \(response.status)\(detail)\(advice)"))
+        let text = "cannot \(action): \(signer.endpoint) returned status \(response.status)\(detail)\(advice)"
+        throw .ended(text.components(separatedBy: .controlCharacters.union(.newlines)).joined(separator: " "))
     }
 }
 #endif

@@ -1,13 +1,14 @@
 import ApusBase
 import ApusStorage
+import ApusTransport
 import Foundation
 
 /// A temporary local copy of one partition's state store, which is deleted with this object.
-final class ScratchFile: Sendable {
-    let path: String
+package final class ScratchFile: Sendable {
+    package let path: String
     private let descriptor: Int32
 
-    init(in directory: String) throws(OperatorFailure) {
+    package init(in directory: String) throws(OperatorFailure) {
         path = "\(directory)/apus-\(UUID()).new"
         descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw .ended("\(StoreFile.failure("creating", path))") }
@@ -18,14 +19,14 @@ final class ScratchFile: Sendable {
         unlink(path)
     }
 
-    func write(_ bytes: [UInt8], at offset: Int) throws(OperatorFailure) {
+    package func write(_ bytes: [UInt8], at offset: Int) throws(OperatorFailure) {
         do { try StoreFile.writeAll(descriptor, bytes, at: offset, path: path) } catch {
             throw .ended("\(error)")
         }
     }
 
     /// Returns the concatenation of these pages.
-    func read(pages: [Int]) throws(OperatorFailure) -> [UInt8] {
+    package func read(pages: [Int]) throws(OperatorFailure) -> [UInt8] {
         let size = PageIndex.pageBytes
         var bytes = [UInt8](repeating: 0, count: pages.count * size)
         for (slot, page) in pages.enumerated() {
@@ -38,7 +39,7 @@ final class ScratchFile: Sendable {
     }
 
     /// Verifies the structure of the state store, and that it ends at the part's position in the hash chain.
-    func check(_ part: BackupManifest.Part) throws(OperatorFailure) {
+    package func check(_ part: BackupManifest.Part) throws(OperatorFailure) {
         do throws(StoreError) {
             try StagedBackup.check(
                 path, position: LogPosition(rawValue: part.position), hash: UInt64(part.hash, radix: 16) ?? 0)

@@ -1,35 +1,40 @@
 import ApusBase
 import ApusProtocol
 import ApusStorage
+import ApusTransport
 import Foundation
 
 /// Describes one backup, which is a consistent snapshot of all partitions.
 package struct BackupManifest: Codable, Sendable {
-    static let formatNewest = 2
+    package static let formatNewest = 2
 
-    struct Part: Codable, Hashable, Sendable {
-        var partition: UInt32
-        var position: UInt64
+    package struct Part: Codable, Hashable, Sendable {
+        package var partition: UInt32
+        package var position: UInt64
         /// The hash chain's value at `position`, in hexadecimal.
-        var hash: String
-        var bytes: Int
+        package var hash: String
+        package var bytes: Int
         /// The digest of the `PageIndex`. `nil` if the state store is one file, as in format 1.
-        var index: String?
+        package var index: String?
         /// The digests of the packs, in the order of the index.
-        var packs: [String]?
+        package var packs: [String]?
+
+        package init(partition: UInt32, position: UInt64, hash: String, bytes: Int) {
+            (self.partition, self.position, self.hash, self.bytes) = (partition, position, hash, bytes)
+        }
 
         /// The file name of the page index or, in format 1, of the whole state store. Files are immutable, so
         /// backups can share them.
-        var mainFile: String {
+        package var mainFile: String {
             index.map { "\(partition)-\($0).index" } ?? "\(partition)-\(position)-\(hash).db"
         }
-        var files: [String] { [mainFile] + (packs ?? []).map(packFile) }
+        package var files: [String] { [mainFile] + (packs ?? []).map(packFile) }
 
-        func packFile(_ digest: String) -> String { "\(partition)-\(digest).pages" }
+        package func packFile(_ digest: String) -> String { "\(partition)-\(digest).pages" }
 
         /// Whether both entries describe the same file. The size is compared too, because the file can shrink
         /// at the same position after data is deleted.
-        func hasSameContents(as other: Part) -> Bool {
+        package func hasSameContents(as other: Part) -> Bool {
             (position, hash, bytes) == (other.position, other.hash, other.bytes)
         }
 
@@ -40,16 +45,24 @@ package struct BackupManifest: Codable, Sendable {
         }
     }
 
-    var format = formatNewest
+    package var format = formatNewest
     /// The release that created the backup.
-    var release: String
-    var cluster: String
-    var partitions: Int
-    var seed: String
-    var parts: [Part]
+    package var release: String
+    package var cluster: String
+    package var partitions: Int
+    package var seed: String
+    package var parts: [Part]
     /// An encoded `AccessTable`, which has digests instead of the tokens themselves. nil if the nodes or the
     /// `apus` tool were of an earlier release.
-    var accessTokens: Data?
+    package var accessTokens: Data?
+
+    package init(
+        release: String, cluster: String, partitions: Int, seed: String, parts: [Part],
+        accessTokens: Data? = nil
+    ) {
+        (self.release, self.cluster, self.partitions, self.seed) = (release, cluster, partitions, seed)
+        (self.parts, self.accessTokens) = (parts, accessTokens)
+    }
 
     /// The files in `parts/` that the backup needs.
     package var files: [String] { parts.flatMap(\.files) }
@@ -73,14 +86,14 @@ package struct BackupManifest: Codable, Sendable {
     }
 
     /// Decodes the backup's access tokens. Returns `nil` if the backup does not include them.
-    func accessTable() throws(OperatorFailure) -> AccessTable? {
+    package func accessTable() throws(OperatorFailure) -> AccessTable? {
         guard let accessTokens else { return nil }
         do { return try AccessTable.decode(Array(accessTokens)) } catch {
             throw .ended("cannot read the backup's access tokens: \(error)")
         }
     }
 
-    var origin: StagedBackup.Origin? {
+    package var origin: StagedBackup.Origin? {
         let ring = StoreID(seed).flatMap { HashRing(partitionCount: partitions, seed: ($0.high, $0.low)) }
         guard let ring, let cluster = ClusterID(cluster) else { return nil }
         return StagedBackup.Origin(cluster: cluster, ring: ring)

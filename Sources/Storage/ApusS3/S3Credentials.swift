@@ -1,3 +1,4 @@
+import ApusTransport
 import Foundation
 
 /// An access key for S3. Apus reads it from the environment or a file, and never from the network.

@@ -1,10 +1,13 @@
 import ApusBase
+import ApusTransport
 
 /// Stores state stores in a backup folder as packs of pages, and reassembles them.
-struct PartitionArchive: Sendable {
-    static let directory = "parts"
+package struct PartitionArchive: Sendable {
+    package static let directory = "parts"
 
-    let store: any BackupStore
+    package let store: any BackupStore
+
+    package init(store: any BackupStore) { self.store = store }
 
     // MARK: Storing
 
@@ -15,7 +18,7 @@ struct PartitionArchive: Sendable {
     ///   - previous: The partition's entry in the previous backup.
     ///   - existing: The files in `directory`.
     /// - Returns: The complete entry, and the number of bytes written.
-    func save(
+    package func save(
         _ part: BackupManifest.Part, from file: ScratchFile, after previous: BackupManifest.Part?,
         existing: [String: StoredFile]
     ) async throws(OperatorFailure) -> (part: BackupManifest.Part, written: Int) {
@@ -55,7 +58,7 @@ struct PartitionArchive: Sendable {
     // MARK: Reassembling
 
     /// Reassembles a state store in a local directory, and verifies it.
-    func load(
+    package func load(
         _ part: BackupManifest.Part, into directory: String
     ) async throws(OperatorFailure) -> ScratchFile {
         let file = try ScratchFile(in: directory)

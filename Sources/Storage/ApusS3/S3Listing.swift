@@ -1,3 +1,4 @@
+import ApusBackup
 import Foundation
 
 /// One page of a `ListObjectsV2` response.

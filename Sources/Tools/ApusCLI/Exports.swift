@@ -1,0 +1,2 @@
+// Nearly every command uses `OperatorFailure` and `NodeLocation`.
+@_exported import ApusTransport

@@ -1,0 +1,6 @@
+import ApusTransport
+import ArgumentParser
+
+extension NodeLocation: ExpressibleByArgument {
+    package var defaultValueDescription: String { description }
+}
