@@ -26,8 +26,6 @@ package struct ScheduleTable: Sendable {
 
     /// The invocations that the code of this activation cannot perform, each with the reason.
     private var blocked: [Invocation: String] = [:]
-    /// The wake time for blocked work. A new owner wakes the actor sooner; see `ScheduleReview`.
-    private var blockedUntil: Timestamp?
 
     /// An action and its input.
     package struct Invocation: Hashable, Sendable {
@@ -122,7 +120,7 @@ package struct ScheduleTable: Sendable {
     package var wake: Timestamp? {
         let open = firings.first(where: isOpen)?.due
         let next = schedules.values.filter { blocked[$0.invocation] == nil }.map(\.next).min()
-        return [open, next, blockedReason == nil ? nil : blockedUntil].compactMap { $0 }.min()
+        return [open, next].compactMap { $0 }.min()
     }
 
     private func isOpen(_ firing: Firing) -> Bool {
@@ -241,9 +239,8 @@ package struct ScheduleTable: Sendable {
     }
 
     /// Keeps an invocation from firing in this activation. Its schedules stay stored and due.
-    package mutating func block(_ invocation: Invocation, because reason: String, at now: Timestamp) {
+    package mutating func block(_ invocation: Invocation, because reason: String) {
         blocked[invocation] = reason
-        blockedUntil = now + .seconds(86_400)
     }
 
     /// Fails the blocked firings of a schedule that is being cancelled.

@@ -22,6 +22,11 @@ struct ActorCommit {
     /// Whether a record was rejected. Memory is then ahead of storage, so this activation writes nothing
     /// more.
     var isDiscarded = false
+    /// Whether work waits for other code. Records then tell the next owner to wake the actor at once, and
+    /// `wake` applies only to this process.
+    var awaitsCode: Bool = false
+    /// The value of `awaitsCode` in the last record.
+    private(set) var storedAwaitsCode: Bool = false
 
     /// Above this size, pending operations get a record of their own instead of waiting for the next one.
     static let pendingBytesMax = 512 << 10
@@ -81,12 +86,16 @@ struct ActorCommit {
             if version < .v3 { run.forgetOpenOperations() }
             body.append(.set(.run, run.record.encoded()))
         }
-        if let wake, wake != self.wake { body.append(.wake(at: wake.stored)) }
+        if let wake, wake != self.wake || awaitsCode != storedAwaitsCode {
+            let isImmediate = awaitsCode && !wake.isNow && run.record.status != .stalled
+            body.append(.wake(at: (isImmediate ? .atOnce : wake).stored))
+        }
         try RecordAdmission(version: version, stored: storedFeature).admit(&body)
         operations.removeAll(keepingCapacity: true)
         byteCount = 0
         if run.isChanged { (self.run, run.isChanged) = (run.record, false) }
         self.wake = wake ?? .never
+        storedAwaitsCode = awaitsCode
         return body
     }
 

@@ -45,7 +45,8 @@ extension LiveActor {
     /// - Parameter isLeaving: whether the run is about to be closed gracefully.
     func recordWake(isLeaving: Bool = false, _ then: @escaping () -> Void = {}) {
         let wake = wakeTime(isLeaving: isLeaving)
-        if wake != commit.wake || !commit.isEmpty || run.isChanged { appendOrDiscard([], nil, wake: wake) }
+        let hasNewWake = wake != commit.wake || commit.awaitsCode != commit.storedAwaitsCode
+        if hasNewWake || !commit.isEmpty || run.isChanged { appendOrDiscard([], nil, wake: wake) }
         whenCommitted(then)
     }
 
@@ -62,6 +63,7 @@ extension LiveActor {
         _ operations: [TurnOperation], _ entry: HistoryEntry? = nil, of id: ActorID?, wake: WakeTime?
     ) throws(ActorError) {
         if let wake, wake != commit.wake, !wake.isNow, !run.isClosed, !isParked { describeRun() }
+        if commit.awaitsCode { compatibility.refreshStatus() }
         // The record of a plain step has no operations besides its history entry.
         let changes =
             commit.isEmpty && operations.isEmpty
@@ -73,9 +75,6 @@ extension LiveActor {
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
         if changesRun { partition.claims.removeIfStopped(self.id, run.record) }
         lastPosition = shard.append(body, to: partition)
-        if !operations.isEmpty, !partition.actors.undeliverable.isEmpty, id != nil {
-            compatibility.refreshStatus()
-        }
         if changes > 0 { parts.database.connection.recorded(changes, at: lastPosition) }
     }
 

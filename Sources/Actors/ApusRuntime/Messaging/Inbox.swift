@@ -172,7 +172,7 @@ final class Inbox {
         switch message.content {
         case .send(let queue, let body, let delivery):
             actor.run.note(caller: message.sender)
-            defer { if missing != nil { actor.compatibility.refreshStatus() } }
+            if missing != nil { actor.commit.awaitsCode = true }
             return try actor.parts.queues.receive(
                 body, to: kind.names.queue(queue), delivery, in: message.trace, position: { note(place) },
                 actor)

@@ -133,7 +133,7 @@ final class SchedulePart: ActorPart {
             for call in table.candidates(at: time) {
                 let work = PendingWork.action(call.action, input: call.input)
                 guard let problem = host.enter(.value, { work.problem(in: host.kind) }) else { continue }
-                table.block(call, because: "a schedule cannot fire: \(problem)", at: time)
+                table.block(call, because: "a schedule cannot fire: \(problem)")
                 isSettled = false
             }
         }

@@ -82,6 +82,7 @@ struct CodeCompatibility: ActorProcedure {
                 .map { "a queued message is waiting: \($0)" }
         }
         if run.status == .destroyed { reason = nil }
+        actor.commit.awaitsCode = reason != nil
         guard reason != partition.actors.undeliverable[actor.id]?.reason else { return }
         if let reason { shard.logger.error("\(address) is stalled: \(reason)") }
         partition.actors.undeliverable[actor.id] = reason.map {

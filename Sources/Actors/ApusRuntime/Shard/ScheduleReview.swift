@@ -10,7 +10,6 @@ import Logging
 /// An actor corrects its own schedules when it wakes, but a hibernated actor would wake too late. So the
 /// review reads the schedules of all actors that have a timer, a few in each round, and wakes those that are
 /// affected. It runs when the shard starts to serve a partition, and whenever a zone file changes.
-/// It also wakes actors with overdue schedules that the previous owner's code could not fire.
 ///
 /// `@unchecked Sendable`: the mutable state is used only on the shard.
 final class ScheduleReview: @unchecked Sendable {
@@ -82,12 +81,9 @@ final class ScheduleReview: @unchecked Sendable {
                 if !actor.isParked { actor.parts.schedules.followZoneRules(actor) }
             }
         }
-        guard var table = try? shard.store.schedules(of: key.actor, in: key.partition) else { return }
-        let now = owned.now(shard.reading)
-        let wasBlocked =
-            table.wake.map { $0 <= now } == true
-            && (try? shard.store.actor(key.actor, in: key.partition))?.wakeAt ?? 0 > now.rawValue
-        guard wasBlocked || !table.followZoneRules(at: now).isEmpty else { return }
+        guard var table = try? shard.store.schedules(of: key.actor, in: key.partition),
+            !table.followZoneRules(at: owned.now(shard.reading)).isEmpty
+        else { return }
         owned.timers.schedule(key.actor, at: 0)
         shard.checkTimersSoon()
     }
