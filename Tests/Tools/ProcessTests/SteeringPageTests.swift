@@ -30,6 +30,25 @@ struct SteeringPageTests {
         }
     }
 
+    @Test("apus verify checks a running node and a backup, and groups equal problems")
+    func deployCheck() async throws {
+        let terminal = try Terminal()
+        defer { terminal.close() }
+        _ = try await terminal.type("outside-world --listen 127.0.0.1:7500 &")
+        _ = try await terminal.type("steered-shop &")
+        _ = try await terminal.type("curl -s -X PUT 'localhost:7420/actors/order/[1-5]'")
+        try await eventually { try await terminal.type("apus actors list").ranges(of: "waiting").count == 5 }
+        let verify = "apus verify --with $(which steered-shop)"
+        let report = try await terminal.type("RELEASE=2 \(verify)")
+        #expect(report.contains(#"and 2 more: at "check""#) && report.hasSuffix("5 checked: 5 incompatible"))
+        _ = try await terminal.type("apus backup create --to backups")
+        _ = try await terminal.type("kill %2; wait %2")
+        #expect(
+            try await terminal.type("RELEASE=3 \(verify) --from backups").hasSuffix(
+                "5 checked: all compatible"))
+        #expect(try await terminal.type("apus verify --with /bin/true").contains("reported no result"))
+    }
+
     @Test("watch and await authenticate, and await survives a node restart")
     func closedNode() async throws {
         let terminal = try Terminal()

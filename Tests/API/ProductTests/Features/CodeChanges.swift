@@ -25,6 +25,7 @@ struct CodeChanges: Feature {
     /// Each deploy takes seconds in a cluster, and may count as a crash of the hanging steps.
     private static let deploysMax = 2
     private var deploys = 0
+    private var data: DataChanges = DataChanges()
     private var couriers: [(key: String, change: Change)] = []
 
     static var targets: [String] { [ActorKeys.deployment] }
@@ -48,11 +49,13 @@ struct CodeChanges: Feature {
         case .deploy(let style):
             guard deploys < Self.deploysMax, !couriers.isEmpty else { return }
             deploys += 1
+            try await data.prepare(world)
             try await deploy(style, world)
+            try await data.verifyDeploy(world)
         case .finish:
             for (key, _) in couriers {
                 for step in ["send", "confirm"] { services.set(.normal, for: "\(key) \(step)") }
-                let run = try await eventually("/actors/courier/\(key)", world, Self.isSettled)
+                let run = try await Self.eventually("/actors/courier/\(key)", world, Self.isSettled)
                 try verify(Self.isSettled(run), "a run completes or stalls", "\(run)")
             }
         }
@@ -76,7 +79,7 @@ struct CodeChanges: Feature {
             let isPredicted = { (actor: JSONValue) in
                 (actor["run"]?["status"]?.string == "stalled") == (predictions[key] != nil)
             }
-            let actor = try await eventually("/actors/courier/\(key)", world, isPredicted)
+            let actor = try await Self.eventually("/actors/courier/\(key)", world, isPredicted)
             let detail = "\(change): \(predictions[key] ?? "compatible"); \(actor)"
             try verify(isPredicted(actor), "the deploy check predicts every stall", detail)
             guard isChanged else { continue }
@@ -85,13 +88,13 @@ struct CodeChanges: Feature {
                 Self.isSettled(actor) || actor["state"]?["isUpgraded"]?.boolean == true,
                 "a new hook runs for existing actors", detail)
             let isFound = { (page: JSONValue) in page["actors"]?.array?.count == 1 }
-            let page = try await eventually("/actors?kind=courier&attr.label=\(key)", world, isFound)
+            let page = try await Self.eventually("/actors?kind=courier&attr.label=\(key)", world, isFound)
             try verify(isFound(page), "a new attribute covers existing actors", "\(key): \(page)")
         }
     }
 
     /// Reads a document until it meets a condition, for a limited time, and returns its last version.
-    private func eventually(
+    static func eventually(
         _ path: String, _ world: World, _ condition: (JSONValue) -> Bool
     ) async throws -> JSONValue {
         for _ in 0..<300 {
@@ -114,6 +117,7 @@ struct CodeChanges: Feature {
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         couriers = backup.couriers
+        data = backup.data
     }
 }
 

@@ -5,6 +5,8 @@ struct ChangedProgram: Registry {
     let subject: Subject
     let ticket = Ticket()
     let helpdesk = Helpdesk()
+    let folder: ChangedDossier = ChangedDossier()
+    let purse: Purse<Cents> = Purse()
     let courier: Courier<CourierAttributes>
 
     init() { self.init(Program()) }

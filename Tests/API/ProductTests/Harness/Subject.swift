@@ -6,6 +6,9 @@ struct Program: Registry {
     let subject: Subject
     let ticket = Ticket()
     let helpdesk = Helpdesk()
+    let dossier: Dossier = Dossier()
+    let memo: Dossier = Dossier()
+    let purse: Purse<Euros> = Purse()
     let courier: Courier<NoDeclarations>
 
     init() { self.init(services: MockServices().connect(), release: 1, addedMigrations: 0) }

@@ -1,0 +1,135 @@
+import Foundation
+import Testing
+
+@testable import Apus
+
+private struct Item: Codable, Hashable, Sendable {
+    var id: Int?
+    var name: String
+    var count: Int = 0
+}
+
+private struct Board: DurableState {
+    enum Slot: Codable { case item(Item), empty }
+
+    var open: [Item] = []
+    var done: [Item] = []
+    var byName: [String: Item] = [:]
+    var unique: Set<Item> = []
+    var slot: Slot = .empty
+    var current: Item?
+}
+
+@Suite("Stored state and changed types")
+struct StateCodingTests {
+    /// Loads a state, applies one turn, and returns the stored JSON. Both texts use single quotes.
+    private func turn<State: DurableState>(_ stored: String, _ change: (inout State) -> Void) throws -> String
+    {
+        let coding = StateCoding(State.self)
+        var loaded = try coding.load(State.self, from: Array(stored.replacing("'", with: "\"").utf8))
+        change(&loaded.state)
+        let plain = try PayloadCoding.encode(loaded.state)
+        let bytes = try coding.stored(loaded.unread?.following(plain).merged ?? plain)
+        return String(decoding: bytes, as: UTF8.self).replacing("\"", with: "'")
+    }
+
+    /// Returns each item's name, followed by its unread tag.
+    private func tags(_ stored: String, _ change: (inout Board) -> Void) throws -> [String] {
+        try turn(stored, change).matches(of: #/'name':'(\w+)'(?:,'tag':(\d))?/#).map {
+            "\($0.1)\($0.2 ?? "")"
+        }
+    }
+
+    private func item(_ name: String, _ tag: Int, id: Int? = nil) -> String {
+        "{'count':0,\(id.map { "'id':\($0)," } ?? "")'name':'\(name)','tag':\(tag)}"
+    }
+
+    @Test("An unread property follows its element through edits, moves and removals")
+    func elements() throws {
+        let list = "{'open':[\(item("a", 1)),\(item("b", 2)),\(item("c", 3))]}"
+        #expect(try tags(list) { $0.open.reverse() } == ["c3", "b2", "a1"])
+        #expect(try tags(list) { $0.open[1] = Item(name: "z", count: 5) } == ["a1", "z2", "c3"])
+        #expect(try tags(list) { $0.open = $0.open.dropFirst() + [Item(name: "d")] } == ["b2", "c3", "d"])
+        #expect(
+            try tags(list) { $0.open = $0.open.reversed().map { Item(name: $0.name, count: 1) } } == [
+                "c3", "b2", "a1",
+            ])
+        #expect(try tags(list) { $0.done.append($0.open.removeLast()) } == ["c3", "a1", "b2"])
+        #expect(try tags(list) { $0.current = $0.open.remove(at: 1) } == ["b2", "a1", "c3"])
+        let twins = "{'open':[\(item("a", 1)),\(item("a", 2))]}"
+        #expect(try tags(twins) { $0.open[0].name = "b" } == ["b1", "a2"])
+        let identified = "{'open':[\(item("a", 1, id: 1))]}"
+        #expect(try tags(identified) { $0.open[0].id = 2 } == ["a"])
+        #expect(try tags(identified) { ($0.open, $0.done) = ([], [Item(id: 1, name: "z")]) } == ["z1"])
+    }
+
+    @Test("Unread properties survive in dictionaries, sets and enums, with their exact text")
+    func containers() throws {
+        let stored = """
+            {'byName':{'a':\(item("a", 1)),'b':\(item("b", 2))},'old':[1.50E+000,18446744073709551617],\
+            'slot':{'item':{'_0':\(item("c", 3))}},'unique':[\(item("d", 4)),\(item("e", 5))]}
+            """
+        #expect(try tags(stored) { $0.byName["a"] = nil }.sorted() == ["b2", "c3", "d4", "e5"])
+        #expect(try tags(stored) { ($0.slot, $0.unique) = (.empty, []) } == ["a1", "b2"])
+        #expect(try turn(stored) { (_: inout Board) in }.contains("'old':[1.50E+000,18446744073709551617]"))
+        #expect(try turn("{'old':1}") { (_: inout NoState) in } == "{'old':1}")
+        #expect(throws: EvolutionError.self) {
+            try tags("{'unique':[\(item("a", 1)),\(item("a", 2))]}") { _ in }
+        }
+    }
+
+    @Test("A property that a custom decoder has consumed is not kept, so it is not converted twice")
+    func customDecoder() throws {
+        struct Wallet: DurableState {
+            enum OldKeys: CodingKey { case euros }
+            var cents: Int = 0
+
+            init() {}
+            init(from decoder: any Decoder) throws {
+                cents = try 100 * decoder.container(keyedBy: OldKeys.self).decode(Int.self, forKey: .euros)
+            }
+        }
+        #expect(try turn("{'euros':2,'x':1}") { (_: inout Wallet) in } == "{'cents':200,'x':1}")
+    }
+
+    @Test("Renames keep the stored name, and removals erase only properties that the type lacks")
+    func declaredChanges() throws {
+        struct List: DurableState {
+            static let propertyChanges: [PropertyChange] = [
+                .renamed("items.*.name", formerly: "label"), .renamed("items", formerly: "rows"),
+                .renamed("subject", formerly: "title"), .removed("items.*.tag"), .removed("items.*.count"),
+            ]
+            var items: [Item] = []
+            var subject: String?
+        }
+        let edited = try turn("{'rows':[{'count':3,'label':'a','tag':1}]}") { (list: inout List) in
+            list.items[0].name += "b"
+        }
+        #expect(edited == "{'rows':[{'count':3,'label':'ab'}]}")
+        #expect(try turn("{'subject':'a'}") { (_: inout List) in } == "{'rows':[],'title':'a'}")
+        let cleared = try turn("{'subject':'b','title':'a'}") { (list: inout List) in
+            #expect(list.subject.take() == "a")
+        }
+        #expect(cleared == "{'rows':[],'subject':'b','title':null}")
+    }
+
+    @Test("Migrations start at the stored version, and never overwrite a value that they did not read")
+    func migrations() throws {
+        struct First: DurableState { var amount: Int = 0 }
+        struct Second: DurableState { var amount: Int = 0 }
+        struct Third: DurableState {
+            static let stateMigrations: [StateMigration] = [
+                StateMigration(from: First.self) { Second(amount: $0.amount * 100) },
+                StateMigration(from: Second.self) { Third(text: "\($0.amount)") },
+            ]
+            var text: String = ""
+        }
+        struct Broken: DurableState { static let stateMigrations: [StateMigration] = Third.stateMigrations }
+        let load = { (stored: String) in try turn(stored) { (_: inout Third) in } }
+        #expect(try load(load("{'amount':2,'x':1}")) == "{'$apusVersion':2,'text':'200','x':1}")
+        #expect(try load("{'$apusVersion':1,'amount':2}") == "{'$apusVersion':2,'text':'2'}")
+        #expect(throws: EvolutionError.self) { try load("{'$apusVersion':3}") }
+        #expect(throws: EvolutionError.self) { try load("{'amount':2,'text':'kept'}") }
+        #expect(throws: EvolutionError.self) { try StateCoding(Broken.self).check(kind: "k") }
+    }
+}

@@ -1,0 +1,85 @@
+import Apus
+import ApusBase
+import ApusClient
+import ApusRuntime
+import ApusServer
+import ApusStorage
+import Foundation
+import Logging
+import TestAids
+import Testing
+
+private struct Cursor: Defaulted { var page: Int = 1 }
+
+/// Each key selects the data that its actor stores.
+private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop: Defaulted>: DurableActor {
+    struct State: DurableState { var value: Value? }
+    struct Queues: Declarations { let unread = Queue<Value>(), stop = Queue<Bool>() }
+    struct Actions: Declarations { let remind = Action<Value, NoOutput> { _, _ in } }
+
+    var migrations: [SQL] = ["CREATE TABLE books (title)"]
+
+    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) throws {
+        guard let value = Value("text") else { return }
+        switch turn.key.parts[0] {
+        case "state": turn.state.value = value
+        case "message": turn.send(value, to: \.unread)
+        case "schedule": turn.schedule(after: .days(1)) { $0.remind(value) }
+        case "rows": try turn.db.execute("INSERT INTO books VALUES (1), (1)")
+        default: break
+        }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        if workflow.key.parts == ["loop"] {
+            _ = try await workflow.loop("pages", state: Loop()) { loop, _ -> LoopStep<Bool> in
+                .done(try await loop.next("stop", from: \.stop).body)
+            }
+        }
+        _ = try await workflow.next("stop", from: \.stop)
+    }
+}
+
+private struct Original: Registry { let shelf = Shelf<String, Cursor>() }
+private struct Changed: Registry { var shelf = Shelf<Int, NoState>() }
+
+@Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
+struct DeployCheckTests {
+    @Test("The check reports exactly the actors whose data the new program cannot use")
+    func findings() async throws {
+        let directory = NSTemporaryDirectory() + "apus-\(UUID())"
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let node = try await Node.start(
+            Original(), configuration: NodeConfiguration(dataDirectory: directory, port: 0),
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        ) { Issue.record($0) }
+        let client = try Client(Original.self, node: "http://127.0.0.1:\(node.port)")
+        let expected: [String: String] = [
+            "state": #""value" must be an integer"#, "message": #"queue "unread""#,
+            "schedule": #"action "remind""#, "rows": "migration 2 of 2", "loop": #"would drop "page""#,
+        ]
+        for key in expected.keys + ["healthy"] {
+            try await client.shelf(key).create()
+            #expect(try await eventually { try await client.shelf(key).snapshot().run?.status == "waiting" })
+        }
+        await client.close()
+        try await node.stop()
+
+        func check(_ registry: some Registry) async throws -> DeployCheck {
+            var check = DeployCheck(cluster: "\(ClusterID(high: 1, low: 2))", kinds: [])
+            check.files = try FileManager.default.subpathsOfDirectory(atPath: directory)
+                .filter { $0.hasSuffix("state.db") }.map { "\(directory)/\($0)" }
+            try await check.run(with: registry)
+            return check
+        }
+        #expect(try await check(Original()).hasPassed)
+        var changed = Changed()
+        changed.shelf.migrations.append("CREATE UNIQUE INDEX titles ON books (title)")
+        let result = try await check(changed)
+        #expect(result.actorCount == 6 && result.incompatibleCount == 5)
+        for (key, text) in expected {
+            let reason = result.problems.first { $0.examples == ["shelf/\(key)"] }?.reason
+            #expect(reason?.contains(text) == true, "\(key): \(result.problems)")
+        }
+    }
+}
