@@ -580,7 +580,9 @@ let package = Package(
             path: "Tests/Support/ProtocolModelTests", swiftSettings: settings),
         .testTarget(
             name: "BackupTests",
-            dependencies: ["ApusCLI", "ApusHTTP", "ApusServer", "PythonPrograms", "TestAids"],
+            dependencies: [
+                "ApusCLI", "ApusHTTP", "ApusServer", "PythonPrograms", "StubHTTPServer", "TestAids",
+            ],
             path: "Tests/Tools/BackupTests", swiftSettings: settings),
         .testTarget(
             name: "LoadVerifierTests",

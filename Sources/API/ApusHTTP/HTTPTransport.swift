@@ -15,7 +15,7 @@ import Foundation
 #endif
 
 /// Sends calls through async-http-client, and applies the rules for admission, resending and redirects.
-final class HTTPTransport: Sendable {
+package final class HTTPTransport: Sendable {
     static let shared = HTTPTransport(environment: ProcessInfo.processInfo.environment)
 
     private struct ClientKey: Hashable {
@@ -28,7 +28,7 @@ final class HTTPTransport: Sendable {
     private let clients = Mutex<[ClientKey: HTTPClient]>([:])
     private let gates = Mutex<[ServiceAddress.Server: ServerGate]>([:])
 
-    init(environment: [String: String]) { settings = ConnectionSettings(environment: environment) }
+    package init(environment: [String: String]) { settings = ConnectionSettings(environment: environment) }
 
     deinit {
         clients.withLock { clients in
@@ -37,7 +37,7 @@ final class HTTPTransport: Sendable {
     }
 
     /// Sends a call and reads the whole response.
-    func perform(_ call: HTTPCall) async throws -> HTTPAnswer { try await open(call).collect() }
+    package func perform(_ call: HTTPCall) async throws -> HTTPAnswer { try await open(call).collect() }
 
     /// Sends a call and returns when the head of the final response has arrived.
     func open(_ original: HTTPCall) async throws -> HTTPStream {

@@ -3,6 +3,10 @@ import ApusTransport
 import ArgumentParser
 import Foundation
 
+#if TLS
+import ApusHTTP
+#endif
+
 /// The settings for a backup folder in object storage.
 package struct S3Options: ParsableArguments {
     @Option(
@@ -30,6 +34,17 @@ package struct S3Options: ParsableArguments {
             """, valueName: "file"), completion: .file())
     package var credentialsFile: String?
 
+    @Flag(
+        name: .customLong("s3-virtual-hosted"),
+        help: "Put the bucket into the endpoint's host name, as Alibaba OSS and Tencent COS require.")
+    package var isVirtualHosted: Bool = false
+
+    @Option(
+        name: .customLong("s3-encryption"),
+        help: ArgumentHelp(
+            "Request server-side encryption: AES256, aws:kms or aws:kms:KEY.", valueName: "method"))
+    package var encryption: String?
+
     package init() {}
 
     /// Rejects a location that is neither a folder nor an S3 URL.
@@ -38,26 +53,35 @@ package struct S3Options: ParsableArguments {
         if let validationError = LocalStore.validationError(to: location) {
             throw ValidationError(validationError + " or s3://BUCKET/PREFIX")
         }
-        guard endpoint == nil, region == nil, credentialsFile == nil else {
+        guard endpoint == nil, region == nil, credentialsFile == nil, encryption == nil, !isVirtualHosted
+        else {
             throw ValidationError("\"\(location)\" is a local folder; the S3 options need s3://BUCKET/PREFIX")
         }
     }
 
-    /// Opens a backup folder. Each call reads the credentials again.
+    /// Opens a backup folder.
     package func store(
         at location: String, environment: [String: String] = ProcessInfo.processInfo.environment
     ) throws(OperatorFailure) -> any BackupStore {
         guard let bucket = try S3Location(location) else { return LocalStore(location: location) }
         #if TLS
         // Values from mounted secrets often end with a newline.
-        let environment = environment.mapValues { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
+        var environment = environment.mapValues { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
             .filter { !$0.value.isEmpty }
+        let profile = AWSProfile(credentialsFile: credentialsFile, environment: environment)
+        func setting(_ name: String, _ variables: String...) -> String? {
+            variables.compactMap { environment[$0] }.first ?? profile[name]
+        }
+        if let bundle = setting("ca_bundle", "AWS_CA_BUNDLE") { environment["SSL_CERT_FILE"] = bundle }
         let signer = try S3Signer(
             bucket: bucket.bucket,
-            endpoint: endpoint ?? environment["AWS_ENDPOINT_URL_S3"] ?? environment["AWS_ENDPOINT_URL"],
-            region: region ?? environment["AWS_REGION"] ?? environment["AWS_DEFAULT_REGION"] ?? "us-east-1",
-            credentials: .load(file: credentialsFile, environment: environment))
-        return S3Store(folder: bucket, signer: signer)
+            endpoint: endpoint ?? setting("endpoint_url", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
+            region: region ?? setting("region", "AWS_REGION", "AWS_DEFAULT_REGION") ?? "us-east-1",
+            isVirtualHosted: isVirtualHosted)
+        return S3Store(
+            folder: bucket, signer: signer,
+            credentials: try S3CredentialCache(file: credentialsFile, environment: environment),
+            transport: HTTPTransport(environment: environment), encryption: try encryptionHeaders())
         #else
         throw .ended(
             """
@@ -65,5 +89,15 @@ package struct S3Options: ParsableArguments {
             apus package, or use a local folder
             """)
         #endif
+    }
+
+    private func encryptionHeaders() throws(OperatorFailure) -> [String: String] {
+        guard let encryption else { return [:] }
+        let name = "x-amz-server-side-encryption"
+        if ["AES256", "aws:kms", "aws:kms:dsse"].contains(encryption) { return [name: encryption] }
+        guard let key = encryption.wholeMatch(of: /aws:kms:(\S+)/)?.1 else {
+            throw .ended("--s3-encryption is \"\(encryption)\"; expected AES256, aws:kms or aws:kms:KEY")
+        }
+        return [name: "aws:kms", name + "-aws-kms-key-id": String(key)]
     }
 }

@@ -6,23 +6,25 @@ import Foundation
 
 /// Builds the requests for one bucket, and signs them with AWS Signature Version 4.
 struct S3Signer: Sendable {
-    private let credentials: S3Credentials
-    private let region: String
+    let region: String
     private let scheme: String
     private let host: String
     /// The path of the bucket, without a trailing slash.
     private let root: String
 
-    /// - Parameter endpoint: The URL of an S3-compatible server, or `nil` for Amazon S3.
+    /// - Parameters:
+    ///   - endpoint: The URL of an S3-compatible server, or `nil` for Amazon S3.
+    ///   - isVirtualHosted: Whether that server expects the bucket in the host name instead of the path.
     init(
-        bucket: String, endpoint: String?, region: String, credentials: S3Credentials
+        bucket: String, endpoint: String?, region: String, isVirtualHosted: Bool
     ) throws(OperatorFailure) {
         guard region.wholeMatch(of: /[A-Za-z0-9_-]+/) != nil else {
             throw .ended("\"\(region)\" is not a valid S3 region; expected a name such as eu-west-1")
         }
-        (self.credentials, self.region) = (credentials, region)
+        self.region = region
         guard let endpoint else {
-            let service = "s3.\(region).amazonaws.com" + (region.hasPrefix("cn-") ? ".cn" : "")
+            let domain = region.hasPrefix("cn-") ? "com.cn" : region.hasPrefix("eusc-") ? "eu" : "com"
+            let service = "s3.\(region).amazonaws.\(domain)"
             // Amazon's wildcard certificate covers one DNS label, so other bucket names go in the path.
             let isLabel = bucket.wholeMatch(of: /[a-z0-9-]+/) != nil
             (scheme, host, root) =
@@ -34,8 +36,10 @@ struct S3Signer: Sendable {
             url.user == nil, url.query == nil
         else { throw .ended("the S3 endpoint is not a valid URL; expected https://HOST or http://HOST:PORT") }
         self.scheme = scheme
-        host = name + (url.port.map { $0 == (scheme == "https" ? 443 : 80) ? "" : ":\($0)" } ?? "")
-        root = (url.path.split(separator: "/") + [bucket[...]]).map { "/" + $0 }.joined()
+        let port = url.port.map { $0 == (scheme == "https" ? 443 : 80) ? "" : ":\($0)" } ?? ""
+        host = (isVirtualHosted ? "\(bucket).\(name)" : name) + port
+        let base: String = url.path.split(separator: "/").map { "/" + $0 }.joined()
+        root = isVirtualHosted ? base : "\(base)/\(bucket)"
     }
 
     /// The server's URL, for messages.
@@ -44,11 +48,10 @@ struct S3Signer: Sendable {
     /// Builds a signed request for the object `key`, or for the bucket if `key` is `nil`.
     func request(
         _ method: String, key: String?, query: [String: String] = [:], headers: [String: String] = [:],
-        body: [UInt8] = [], at time: Date
+        body: [UInt8] = [], as credentials: S3Credentials, at time: Date
     ) -> HTTPCall {
         let path = Self.escape(key.map { root + "/" + $0 } ?? (root.isEmpty ? "/" : root), keeping: "/")
-        let query = query.sorted { $0.key < $1.key }.map { "\($0.key)=\(Self.escape($0.value))" }
-            .joined(separator: "&")
+        let query = Self.encoded(query: query)
         let stamp = Date.ISO8601FormatStyle(dateSeparator: .omitted, timeSeparator: .omitted).format(time)
         let bodyHash = HashFunction.sha256.hash(body).hex
         var headers = headers
@@ -76,6 +79,10 @@ struct S3Signer: Sendable {
             """
         return HTTPCall(
             method, endpoint + path + (query.isEmpty ? "" : "?" + query), headers: headers, body: body)
+    }
+
+    static func encoded(query: [String: String]) -> String {
+        query.sorted { $0.key < $1.key }.map { "\($0.key)=\(escape($0.value))" }.joined(separator: "&")
     }
 
     private static func escape(_ text: String, keeping extra: String = "") -> String {

@@ -7,10 +7,18 @@ import Foundation
 
 /// A backup folder in S3-compatible object storage.
 struct S3Store: BackupStore {
-    private static let attemptsMax = 5
+    /// The total pause between the attempts of one request. S3 returns SlowDown while it scales.
+    private static let retryPeriod: Duration = .seconds(120)
+    /// The same for a server that cannot be reached, which usually means that a setting is wrong.
+    private static let connectPeriod: Duration = .seconds(10)
 
     let folder: S3Location
     let signer: S3Signer
+    let credentials: S3CredentialCache
+    let transport: HTTPTransport
+    /// The headers that request server-side encryption.
+    let encryption: [String: String]
+    var sleep: @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) }
 
     var location: String { folder.description }
     var scratchDirectory: String { NSTemporaryDirectory() }
@@ -37,7 +45,7 @@ struct S3Store: BackupStore {
         let headers = [
             "content-md5": Data(HashFunction.md5.hash(bytes)).base64EncodedString(),
             "content-type": "application/octet-stream",
-        ]
+        ].merging(encryption) { $1 }
         try require(await send("PUT", name, headers: headers, body: bytes), to: "write \(path(name))")
     }
 
@@ -64,60 +72,67 @@ struct S3Store: BackupStore {
         }
     }
 
-    /// Sends a request, and repeats it after a network error or a temporary server error.
+    /// Sends a request, and repeats it after a network error, a temporary server error or a change of key.
     private func send(
         _ method: String, _ name: String?, query: [String: String] = [:], headers: [String: String] = [:],
         body: [UInt8] = []
     ) async throws(OperatorFailure) -> HTTPAnswer {
-        var attempt = 1
+        var (waited, backoff): (Duration, Duration) = (.zero, .milliseconds(200))
         while true {
-            var call = signer.request(
-                method, key: name.map(folder.key), query: query, headers: headers, body: body, at: Date())
-            call.answerBytesMax = 1 << 30
-            let isLast = attempt == Self.attemptsMax
+            var pause = backoff * Double.random(in: 0.5...1)
             do {
-                let response = try await HTTP.send(call)
-                let isTemporary =
-                    [408, 429, 500, 502, 503, 504].contains(response.status)
-                    || response.status == 400 && Self.code(of: response) == "RequestTimeout"
-                if isLast || !isTemporary { return response }
+                let key = try await credentials.current()
+                var call = signer.request(
+                    method, key: name.map(folder.key), query: query, headers: headers, body: body, as: key,
+                    at: Date())
+                call.answerBytesMax = 1 << 30
+                let response = try await transport.perform(call)
+                guard waited < Self.retryPeriod else { return response }
+                if !response.isTemporaryAWSError {
+                    guard Self.rejectsKey(response), try await credentials.current(replacing: key) != key
+                    else { return response }
+                }
+                pause = max(pause, min(response.retryAfter ?? .zero, Self.retryPeriod - waited))
             } catch {
-                guard error is HTTPCallError, !isLast else {
+                guard let cause = error as? HTTPCallError, waited < Self.period(after: cause) else {
                     throw .ended("the request to \(signer.endpoint) for \(location) failed: \(error)")
                 }
             }
-            do { try await Task.sleep(for: .milliseconds(100 << attempt) * Double.random(in: 0.5...1)) } catch
-            {
-                throw .ended("the request for \(location) was cancelled")
-            }
-            attempt += 1
+            do { try await sleep(pause) } catch { throw .ended("the request for \(location) was cancelled") }
+            (waited, backoff) = (waited + pause, min(backoff * 2, .seconds(15)))
         }
     }
 
-    private static func code(of response: HTTPAnswer) -> String? {
-        S3Listing.text(of: "Code", in: response.body.prefix(4_096))
+    private static func period(after error: HTTPCallError) -> Duration {
+        if case .brokenOff = error { retryPeriod } else { connectPeriod }
+    }
+
+    private static func rejectsKey(_ response: HTTPAnswer) -> Bool {
+        let codes = [
+            "ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidAccessKeyId",
+            "SignatureDoesNotMatch",
+        ]
+        return response.status >= 400 && codes.contains(response.awsCode ?? "")
     }
 
     private static func isAbsent(_ response: HTTPAnswer) -> Bool {
-        response.status == 404 && code(of: response) != "NoSuchBucket"
+        response.status == 404 && response.awsCode != "NoSuchBucket"
     }
 
     private func require(_ response: HTTPAnswer, to action: String) throws(OperatorFailure) {
         guard !(200..<300 ~= response.status) else { return }
-        let code = Self.code(of: response)
         let region =
             response.header("x-amz-bucket-region") ?? S3Listing.text(of: "Region", in: response.body[...])
         let advice =
-            switch code {
+            switch response.awsCode {
             case "NoSuchBucket": "; create the bucket \(folder.bucket) first"
-            case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken": "; check the S3 credentials"
+            case _ where Self.rejectsKey(response): "; check the S3 credentials"
             case "AccessDenied": "; allow s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject"
             case "RequestTimeTooSkewed": "; correct this machine's clock"
+            case _ where region == signer.region: ""
             default: region.map { "; the bucket is in region \($0), so pass --s3-region \($0)" } ?? ""
             }
-        let cause = [code, S3Listing.text(of: "Message", in: response.body.prefix(4_096))].compactMap { $0 }
-        let detail = cause.isEmpty ? "" : " (\(cause.joined(separator: ": ")))"
-        let text = "cannot \(action): \(signer.endpoint) returned status \(response.status)\(detail)\(advice)"
+        let text = "cannot \(action): \(signer.endpoint) returned \(response.awsSummary)\(advice)"
         throw .ended(text.components(separatedBy: .controlCharacters.union(.newlines)).joined(separator: " "))
     }
 }

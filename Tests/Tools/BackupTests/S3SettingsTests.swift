@@ -13,11 +13,15 @@ import Testing
 struct S3SettingsTests {
     private static let key = ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret\n"]
 
-    private func request(_ url: String, _ environment: [String: String]) throws -> HTTPCall {
-        let folder = try S3Options.parse([]).folder(
+    private func request(
+        _ url: String, _ environment: [String: String], _ options: [String] = []
+    ) async throws -> HTTPCall {
+        let folder = try S3Options.parse(options).folder(
             at: url, environment: environment.merging(Self.key) { $1 })
         let store = try #require(folder.store as? S3Store)
-        return store.signer.request("GET", key: store.folder.key("f"), at: Date(timeIntervalSince1970: 0))
+        return store.signer.request(
+            "GET", key: store.folder.key("f"), as: try await store.credentials.current(),
+            at: Date(timeIntervalSince1970: 0))
     }
 
     @Test(
@@ -28,17 +32,28 @@ struct S3SettingsTests {
                 " S3://bucket//a b/ ", ["AWS_REGION": "eu-west-1"],
                 "https://bucket.s3.eu-west-1.amazonaws.com/a%20b/f"
             ),
+            (
+                "s3://bucket", ["AWS_REGION": "eusc-de-east-1"],
+                "https://bucket.s3.eusc-de-east-1.amazonaws.eu/f"
+            ),
             ("s3://my.bucket/a", ["AWS_REGION": ""], "https://s3.us-east-1.amazonaws.com/my.bucket/a/f"),
             ("s3://bucket/a", ["AWS_ENDPOINT_URL": "http://[::1]:9000/"], "http://[::1]:9000/bucket/a/f"),
             ("s3://bucket", ["AWS_ENDPOINT_URL_S3": "https://S3.test:443/v1"], "https://s3.test/v1/bucket/f"),
         ] as [(String, [String: String], String)])
-    func urls(location: String, environment: [String: String], expected: String) throws {
-        #expect(try request(location, environment).url == expected)
+    func urls(location: String, environment: [String: String], expected: String) async throws {
+        #expect(try await request(location, environment).url == expected)
+    }
+
+    @Test("The bucket can be part of an endpoint's host name")
+    func virtualHosts() async throws {
+        let call = try await request(
+            "s3://bucket", [:], ["--s3-endpoint", "https://s3.test", "--s3-virtual-hosted"])
+        #expect(call.url == "https://bucket.s3.test/f")
     }
 
     @Test("A session token is sent and signed")
-    func aSessionTokenIsSentAndSigned() throws {
-        let headers = try request("s3://bucket", ["AWS_SESSION_TOKEN": "token"]).headers
+    func aSessionTokenIsSentAndSigned() async throws {
+        let headers = try await request("s3://bucket", ["AWS_SESSION_TOKEN": "token"]).headers
         #expect(headers["x-amz-security-token"] == "token")
         #expect(headers["authorization"]?.contains(";x-amz-security-token,") == true)
     }
@@ -49,6 +64,10 @@ struct S3SettingsTests {
             ("s3://", key, "no valid bucket"), ("s3://id:password@bucket", key, "no valid bucket"),
             ("s3://localhost:9000/bucket", key, "--s3-endpoint"), ("s3://bucket/../a", key, "segments"),
             ("s3://bucket", [:], "no S3 credentials"),
+            (
+                "s3://bucket", ["AWS_WEB_IDENTITY_TOKEN_FILE": "t", "AWS_ROLE_ARN": "r"],
+                "AWS_ENDPOINT_URL_STS"
+            ),
             ("s3://bucket", ["AWS_ACCESS_KEY_ID": "id"], "AWS_SECRET_ACCESS_KEY is not"),
             ("s3://bucket", key.merging(["AWS_ENDPOINT_URL": "localhost:9000"]) { $1 }, "http://HOST:PORT"),
             ("s3://bucket", key.merging(["AWS_REGION": "a.test/"]) { $1 }, "not a valid S3 region"),
@@ -71,9 +90,13 @@ struct S3SettingsTests {
             "# aws_session_token = old", "AWS_ACCESS_KEY_ID = c", "aws_secret_access_key = d",
         ]
         try Data(lines.joined(separator: "\r\n").utf8).write(to: URL(filePath: file))
-        #expect(try S3Credentials.load(file: file, environment: Self.key) == .init(keyID: "a", secret: "b="))
+        #expect(
+            try S3CredentialSource.select(file: file, environment: Self.key)
+                == .key(.init(keyID: "a", secret: "b=")))
         let environment = ["AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": "backup"]
-        #expect(try S3Credentials.load(file: nil, environment: environment) == .init(keyID: "c", secret: "d"))
+        #expect(
+            try S3CredentialSource.select(file: nil, environment: environment)
+                == .key(.init(keyID: "c", secret: "d")))
     }
 
     @Test("An incomplete listing is rejected")

@@ -1,0 +1,19 @@
+#if TLS
+import ApusHTTP
+
+/// The error responses of S3 and STS.
+extension HTTPAnswer {
+    var awsCode: String? { S3Listing.text(of: "Code", in: body.prefix(4_096)) }
+
+    var isTemporaryAWSError: Bool {
+        [408, 429, 500, 502, 503, 504].contains(status)
+            || status == 400 && ["RequestTimeout", "Throttling", "IDPCommunicationError"].contains(awsCode)
+    }
+
+    /// The status, followed by the error's code and message.
+    var awsSummary: String {
+        let cause = [awsCode, S3Listing.text(of: "Message", in: body.prefix(4_096))].compactMap { $0 }
+        return "status \(status)" + (cause.isEmpty ? "" : " (\(cause.joined(separator: ": ")))")
+    }
+}
+#endif

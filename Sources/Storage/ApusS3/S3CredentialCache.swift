@@ -1,0 +1,44 @@
+#if TLS
+import ApusTransport
+import Foundation
+
+/// Keeps an S3 key until half of its lifetime has passed, or until S3 rejects it.
+actor S3CredentialCache {
+    private let file: String?
+    private let environment: [String: String]
+    private var cached: S3Credentials?
+    private var renewal: Date = .distantPast
+    /// The running renewal, which concurrent requests share.
+    private var loading: Task<S3Credentials, any Error>?
+
+    /// Checks the settings without using the network.
+    init(file: String?, environment: [String: String]) throws(OperatorFailure) {
+        (self.file, self.environment) = (file, environment)
+        _ = try S3CredentialSource.select(file: file, environment: environment)
+    }
+
+    /// Returns the key to sign with.
+    /// - Parameter rejected: A key that S3 has just rejected.
+    func current(
+        replacing rejected: S3Credentials? = nil, at now: Date = Date()
+    ) async throws -> S3Credentials {
+        if let cached, cached != rejected, now < renewal { return cached }
+        let task = loading ?? Task { try await renew(at: now) }
+        loading = task
+        do { return try await task.value } catch {
+            // The old key bridges an outage of its source.
+            guard let cached, cached != rejected, now < cached.expiry ?? .distantFuture else { throw error }
+            renewal = now + 30
+            return cached
+        }
+    }
+
+    private func renew(at now: Date) async throws -> S3Credentials {
+        defer { loading = nil }
+        let key = try await S3CredentialSource.select(file: file, environment: environment).load(
+            environment: environment)
+        (cached, renewal) = (key, now + max(10, key.expiry.map { $0.timeIntervalSince(now) / 2 } ?? 300))
+        return key
+    }
+}
+#endif
