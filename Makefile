@@ -111,7 +111,7 @@ clean: ## Remove all build output
 	rm -rf .build .build-test .build-dist .build-fuzz dist Benchmarks/.build* Benchmarks/bench-data
 
 ##@ Longer tests
-.PHONY: test-seeds test-product test-upgrade test-deploy test-inspector test-model soak fuzz chaos chaos-local check-apple
+.PHONY: test-seeds test-product test-upgrade test-deploy test-inspector test-model soak drills fuzz chaos chaos-local check-apple
 
 test-seeds: build ## Run many more simulated clusters and random workflows than `make test` does
 	APUS_SIMULATION_SEEDS=1000 APUS_SIMULATION_WHOLE=64 APUS_PROGRAMS=10000 \
@@ -144,6 +144,11 @@ soak: ## Check that disk and memory level off on three nodes with kills (MINUTES
 	@./Scripts/install-missing procps python3 $(if $(PROGRAMS),,$(DEBIAN_PACKAGES))
 	$(if $(PROGRAMS),,for product in announced apus; do $(SWIFT) build -c release --product $$product || exit 1; done)
 	Tests/Soak/soak.py $(or $(PROGRAMS),.build/release) --minutes $(MINUTES) $(if $(RATE),--rate $(RATE))
+
+drills: deps ## Run the disaster recovery runbook on three nodes under load (option: ONLY)
+	@./Scripts/install-missing python3 $(if $(shell command -v promtool),,prometheus)
+	@for product in announced apus; do $(BUILD) --product $$product || exit 1; done
+	python3 -B Tests/Soak/drills.py $(TEST_FOLDER)/debug $(if $(ONLY),--only $(ONLY))
 
 fuzz: deps ## Fuzz every decoder for SECONDS_EACH=10 seconds
 	@./Scripts/install-missing python3

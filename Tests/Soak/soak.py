@@ -76,11 +76,11 @@ class Node:
         self.environment.update(APUS_OPERATOR_TOKEN=TOKEN, APUS_ACCESS_TOKEN=TOKEN)
         self.process: subprocess.Popen[bytes] | None = None
 
-    def start(self) -> None:
+    def start(self, *options: str) -> None:
         command = [str(self.programs / "announced"), "--data", str(self.directory)]
         command += ["--listen", f"127.0.0.1:{self.port}", "--mesh", f"127.0.0.1:{self.mesh_port}"]
         # The default journal would take most of the test to reach its final size.
-        command += ["--journal-mib", "4", "--shards", "2"]
+        command += ["--journal-mib", "4", "--shards", "2", *options]
         with self.directory.with_suffix(".log").open("ab") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment)
 
