@@ -66,7 +66,15 @@ class Drill:
 
     def shell(self, script: str, **variables: str) -> str:
         environment = self.environment | variables
-        result = subprocess.run(["sh", "-ec", script], cwd=ROOT, env=environment, capture_output=True, text=True, timeout=300, check=False)
+        result = subprocess.run(
+            ["sh", "-ec", script],
+            cwd=ROOT,
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
+        )
         if result.returncode != 0:
             raise Failure(f"{script}\n{result.stdout}{result.stderr}")
         return result.stdout
@@ -136,7 +144,9 @@ class Drill:
         }
         test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
         file = self.folder / "alerts.json"
-        file.write_text(json.dumps({"rule_files": [str(ROOT / "deploy/monitoring/alerts.yml")], "tests": [test]}))
+        file.write_text(
+            json.dumps({"rule_files": [str(ROOT / "deploy/monitoring/alerts.yml")], "tests": [test]})
+        )
         self.shell('promtool test rules "$FILE"', FILE=str(file))
 
     def verify(self, durable_until: float = math.inf) -> None:

@@ -17,8 +17,12 @@ final class NodeBackups: BackupSource {
     private static let holdMax = Duration.seconds(20)
     /// The inactivity after which a backup is considered abandoned and its snapshots are released.
     private static let idleTimeout = Duration.seconds(120)
+    /// The time without a renewal after which another backup may take over.
+    private static let leaseTime: Duration = .seconds(5)
 
     private struct State {
+        /// The client whose backup is in progress.
+        var session: Payload?
         var heldSince: ContinuousClock.Instant?
         /// Incremented when a backup ends, so that a snapshot that opens late is released.
         var number = 0
@@ -50,9 +54,20 @@ final class NodeBackups: BackupSource {
     }
 
     func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload {
-        state.withLock { $0.usedAt = .now }
+        try await perform(operation, session: .null)
+    }
+
+    func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
+        try state.withLock { (state) throws(ActorError) in
+            guard operation != .hold else { return }
+            guard operation.returnsBytes || state.session ?? .null == session else {
+                throw Self.backupError("its lease has expired, or another backup has taken over")
+            }
+            if operation != .tokens { state.usedAt = .now }
+        }
         switch operation {
-        case .hold: return try await hold()
+        case .hold: return try await hold(session)
+        case .renew: return Payload("{}")
         case .mark: return try await mark()
         case .flow:
             let since = state.withLock { $0.heldSince.take() }
@@ -70,23 +85,23 @@ final class NodeBackups: BackupSource {
         }
     }
 
-    private func hold() async throws(ActorError) -> Payload {
+    private func hold(_ session: Payload) async throws(ActorError) -> Payload {
         let since = ContinuousClock.now
-        let isFree = state.withLock { state in
-            guard state.readers.isEmpty, state.heldSince == nil else { return false }
-            state.heldSince = since
-            return true
-        }
-        guard isFree else {
-            throw ActorError(
-                .backupBusy, "another backup is in progress; an abandoned backup expires after two minutes")
+        end { $0.session != .some(.null) && since - $0.usedAt > Self.leaseTime }
+        try state.withLock { (state) throws(ActorError) in
+            if let other = state.session {
+                let time = other == .null ? "two minutes" : "five seconds"
+                throw ActorError(
+                    .backupBusy, "another backup is in progress; an abandoned backup expires after \(time)")
+            }
+            (state.session, state.heldSince, state.usedAt) = (session, since, since)
         }
         _ = await host.holdMessages(for: Self.holdMax)
         state.withLock { state in
             state.expiryTask = Task { [weak self] in
                 while !Task.isCancelled {
                     try? await Task.sleep(for: .seconds(10))
-                    guard let self, !self.endIfAbandoned() else { return }
+                    guard let self, !self.end(if: { .now - $0.usedAt > Self.idleTimeout }) else { return }
                 }
             }
         }
@@ -105,12 +120,12 @@ final class NodeBackups: BackupSource {
         guard let since = held else {
             throw Self.backupError("message delivery must be paused first")
         }
-        let ends = await host.holdMessages(for: Self.holdMax - (.now - since))
+        var ends = await host.holdMessages(for: Self.holdMax - (.now - since))
         store.requestApply(Array(ends.keys))
         while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
-            guard .now - since < Self.holdMax else {
-                throw Self.backupError(
-                    "the state store cannot catch up with the journal; try again under a lighter load")
+            // Omit partitions that cannot commit, so that the others can be backed up.
+            if .now - since > Self.holdMax * 3 / 4 {
+                ends = ends.filter { store.appliedPosition(of: $0.key) >= $0.value }
             }
             try? await Task.sleep(for: .milliseconds(5))
         }
@@ -167,26 +182,19 @@ final class NodeBackups: BackupSource {
         }
     }
 
-    private func end() {
-        let (readers, expiryTask) = state.withLock { state in
-            defer { state.readers = [:] }
-            state.number += 1
-            state.heldSince = nil
-            return (state.readers, state.expiryTask.take())
-        }
-        expiryTask?.cancel()
-        for reader in readers.values { Self.releaseSnapshot(reader) }
+    /// Releases the current backup if the condition holds, and returns whether it did.
+    @discardableResult
+    private func end(if condition: (State) -> Bool = { _ in true }) -> Bool {
+        let ended = state.withLock { condition($0) ? exchange(&$0, with: State(number: $0.number + 1)) : nil }
+        guard let ended else { return false }
+        ended.expiryTask?.cancel()
+        for reader in ended.readers.values { Self.releaseSnapshot(reader) }
+        return true
     }
 
     private static func releaseSnapshot(_ reader: SnapshotReader) {
         reader.end()
         reader.journal.release()
-    }
-
-    private func endIfAbandoned() -> Bool {
-        let isForgotten = state.withLock { .now - $0.usedAt > Self.idleTimeout }
-        if isForgotten { end() }
-        return isForgotten
     }
 
     private static func backupError(_ sentence: String) -> ActorError {
@@ -208,5 +216,9 @@ final class DeferredBackups: BackupSource {
 
     func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload {
         try await source.withLock { $0 }.perform(operation)
+    }
+
+    func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
+        try await source.withLock { $0 }.perform(operation, session: session)
     }
 }

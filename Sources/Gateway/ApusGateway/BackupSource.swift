@@ -9,6 +9,8 @@ package enum BackupOperation: Hashable, Sendable {
     case mark
     /// Resumes message delivery.
     case flow
+    /// Renews the backup's lease.
+    case renew
     /// Unfreezes the state stores.
     case end
     /// Unfreezes the state stores after a complete backup.
@@ -18,13 +20,14 @@ package enum BackupOperation: Hashable, Sendable {
     case read(PartitionID, piece: Int)
 
     /// Whether the response is binary instead of JSON.
-    var returnsBytes: Bool { if case .read = self { true } else { self == .tokens } }
+    package var returnsBytes: Bool { if case .read = self { true } else { self == .tokens } }
 
     init?(step: Substring) {
         switch step {
         case "hold": self = .hold
         case "mark": self = .mark
         case "flow": self = .flow
+        case "renew": self = .renew
         case "end": self = .end
         case "done": self = .done
         case "tokens": self = .tokens
@@ -37,11 +40,17 @@ package enum BackupOperation: Hashable, Sendable {
 package protocol BackupSource: Sendable {
     /// Returns JSON, or file contents for `read` and `tokens`.
     func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload
+    /// Performs a step for the client that `session` identifies. It is `null` for a client without a lease.
+    func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload
     /// Returns the backup metrics.
     func metrics() -> [NodeMetric]
 }
 
 extension BackupSource {
+    package func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload {
+        try await perform(operation)
+    }
+
     package func metrics() -> [NodeMetric] { [] }
 }
 

@@ -225,7 +225,7 @@ extension HTTPConnectionHandler {
         case .success(.backup(let operation)):
             let backups = gateway.backups
             administer(exchange, "backup", isChange: operation == .hold, needs: .cluster) {
-                (_) throws(ActorError) in try await backups.perform(operation)
+                (body) throws(ActorError) in try await backups.perform(operation, session: body)
             }
         case .success(.limits(let route)):
             let service = gateway.service

@@ -7,6 +7,8 @@ import Foundation
 /// Describes one backup, which is a consistent snapshot of all partitions.
 package struct BackupManifest: Codable, Sendable {
     package static let formatNewest = 2
+    /// The format of a partial backup, which earlier releases would restore as if it were complete.
+    package static let formatPartial: Int = 3
 
     package struct Part: Codable, Hashable, Sendable {
         package var partition: UInt32
@@ -55,6 +57,10 @@ package struct BackupManifest: Codable, Sendable {
     /// An encoded `AccessTable`, which has digests instead of the tokens themselves. nil if the nodes or the
     /// `apus` tool were of an earlier release.
     package var accessTokens: Data?
+    /// The replication settings; nil for a single node, or for a backup of an earlier release.
+    package var settings: ClusterRequest.Settings?
+    /// The partitions that were unavailable, if any. Their entries in `parts` are from an earlier backup.
+    package var unavailable: [UInt32]?
 
     package init(
         release: String, cluster: String, partitions: Int, seed: String, parts: [Part],
@@ -71,7 +77,7 @@ package struct BackupManifest: Codable, Sendable {
     package static func decode(_ bytes: [UInt8], path: String) throws(OperatorFailure) -> BackupManifest {
         struct Head: Decodable { var format: Int }
         let data = Data(bytes)
-        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > formatNewest {
+        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > formatPartial {
             throw .ended("\(path) was created by a newer release; use that release's `apus` tool")
         }
         let manifest: BackupManifest
@@ -96,6 +102,7 @@ package struct BackupManifest: Codable, Sendable {
     package var origin: StagedBackup.Origin? {
         let ring = StoreID(seed).flatMap { HashRing(partitionCount: partitions, seed: ($0.high, $0.low)) }
         guard let ring, let cluster = ClusterID(cluster) else { return nil }
-        return StagedBackup.Origin(cluster: cluster, ring: ring)
+        return StagedBackup.Origin(
+            cluster: cluster, ring: ring, settings: settings.flatMap { try? Array(JSONEncoder().encode($0)) })
     }
 }

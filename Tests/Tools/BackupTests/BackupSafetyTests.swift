@@ -81,6 +81,34 @@ final class BackupSafetyTests {
         #expect(try ClusterState.decode(stored.snapshot.state).map?.access == table)
     }
 
+    @Test("A backup takes over an expired lease, whose holder can then no longer end it")
+    func lease() async throws {
+        let (node, connection) = try await start("first")
+        _ = try await connection.post("/backup/hold", "killed")
+        await #expect(throws: OperatorFailure.self) { try await connection.post("/backup/end", "other") }
+        _ = try await BackupRun(from: connection, to: folder, rate: nil).run()
+        await #expect(throws: OperatorFailure.self) { try await connection.post("/backup/done", "killed") }
+        try await node.stop()
+    }
+
+    @Test("No node starts after a failed restore, and a partial backup is restored only on request")
+    func incompleteRestore() async throws {
+        let (node, connection) = try await start("first")
+        var manifest = try await folder.manifest(
+            BackupRun(from: connection, to: folder, rate: nil).run().name)
+        try await node.stop()
+        manifest.unavailable = [3]
+        _ = try await folder.save(manifest)
+        await #expect(throws: ExitCode.self) { try await self.restore(to: "data") }
+        await #expect(throws: StoreError.self) { try await self.start("data") }
+        #expect(throws: MembershipError.self) { try MemberDirectory.open(self.scratchDirectory + "/data") }
+        try await restore(to: "data", "--accept-data-loss")
+        try await start("data").node.stop()
+
+        try Data().write(to: URL(filePath: folder.path + "/2001-01-01T00-00-00Z.json"))
+        await #expect(throws: ExitCode.self) { try await BackupCommand.List.parse([self.folder.path]).run() }
+    }
+
     @Test("Retention deletes only the cluster's own backups, and no table of a backup in progress")
     func retention() async throws {
         let names = (1...4).map { "2027-01-0\($0)T00-00-00Z" }

@@ -59,9 +59,10 @@ package struct PartitionArchive: Sendable {
 
     /// Reassembles a state store in a local directory, and verifies it.
     package func load(
-        _ part: BackupManifest.Part, into directory: String
+        _ part: BackupManifest.Part, into directory: String, isAnonymous: Bool = false
     ) async throws(OperatorFailure) -> ScratchFile {
         let file = try ScratchFile(in: directory)
+        if isAnonymous { file.makeAnonymous() }
         if part.index == nil {
             try await copyWholeFile(of: part, to: file)
         } else {

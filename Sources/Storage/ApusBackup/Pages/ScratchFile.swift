@@ -2,16 +2,29 @@ import ApusBase
 import ApusStorage
 import ApusTransport
 import Foundation
+import Synchronization
 
 /// A temporary local copy of one partition's state store, which is deleted with this object.
 package final class ScratchFile: Sendable {
     package let path: String
     private let descriptor: Int32
+    /// The connection for `check`, if the file has no name.
+    private let connection: Mutex<Connection?> = Mutex(nil)
 
     package init(in directory: String) throws(OperatorFailure) {
         path = "\(directory)/apus-\(UUID()).new"
         descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw .ended("\(StoreFile.failure("creating", path))") }
+    }
+
+    /// Removes the file's name, so that it also disappears if the process is killed. Afterwards, `path` is
+    /// invalid, and `check` works only once.
+    package func makeAnonymous() {
+        connection.withLock { connection in
+            // SQLite can open only a named file, but it reads no pages before the first statement.
+            connection = try? Connection(unchanging: path)
+            if connection != nil { unlink(path) }
+        }
     }
 
     deinit {
@@ -41,8 +54,11 @@ package final class ScratchFile: Sendable {
     /// Verifies the structure of the state store, and that it ends at the part's position in the hash chain.
     package func check(_ part: BackupManifest.Part) throws(OperatorFailure) {
         do throws(StoreError) {
-            try StagedBackup.check(
-                path, position: LogPosition(rawValue: part.position), hash: UInt64(part.hash, radix: 16) ?? 0)
+            try connection.withLock { (connection) throws(StoreError) in
+                try StagedBackup.check(
+                    path, position: LogPosition(rawValue: part.position),
+                    hash: UInt64(part.hash, radix: 16) ?? 0, opened: connection.take())
+            }
         } catch {
             throw .ended("\(error)".replacing(path, with: "the state store of partition \(part.partition)"))
         }

@@ -33,10 +33,11 @@ package struct StagedBackup {
     package init(directory: String) { data = directory }
 
     /// Verifies that a file is an intact state store at the given position and hash. Writes no files.
+    /// `opened` is an unused immutable connection to the file, which is needed if the file has been unlinked.
     package static func check(
-        _ path: String, position: LogPosition, hash: UInt64
+        _ path: String, position: LogPosition, hash: UInt64, opened: Connection? = nil
     ) throws(StoreError) {
-        let file = try StateFile(path: path, what: path, isImmutable: true)
+        let file = try StateFile(path: path, what: path, isImmutable: true, opened: opened)
         try file.check()
         guard file.applied.position == position, file.applied.hash == hash else {
             throw .damaged(what: path, detail: "its log position does not match the backup's manifest")

@@ -26,6 +26,10 @@ struct ActorRestore {
         guard try await cluster() == manifest.cluster else {
             throw .ended("\(name) is a backup of another cluster, \(manifest.cluster)")
         }
+        guard manifest.unavailable?.contains(ring.partition(of: address).rawValue) != true else {
+            throw .ended(
+                "\(address) was unavailable during backup \(name); choose an earlier backup with --at")
+        }
         var image = ActorImage()
         if let part = manifest.parts.first(where: { $0.partition == ring.partition(of: address).rawValue }) {
             let file = try await folder.archive.load(part, into: NSTemporaryDirectory())

@@ -178,6 +178,15 @@ struct BackupFolder: Sendable {
         }
     }
 
+    /// Deletes the partly written files of killed backups. `files` is the listing from before this backup.
+    func deleteAbandonedFiles(among files: [String: StoredFile]) async {
+        for (name, file) in files where name.hasSuffix(".new") && Self.isBackupFile(name) {
+            if -file.modified.timeIntervalSinceNow > 4 {
+                try? await store.delete(PartitionArchive.directory + "/" + name)
+            }
+        }
+    }
+
     /// Whether Apus created this file. Files of other applications in a shared bucket must never be deleted.
     private static func isBackupFile(_ name: String) -> Bool {
         name.wholeMatch(of: /\d+-[0-9a-f-]+\.(db|index|pages)(\.new)?|apus-[0-9A-F-]+\.new/) != nil

@@ -7,7 +7,8 @@ import Synchronization
 
 /// Creates one backup by copying the state stores of a cluster or a single node into a backup folder.
 final class BackupRun: Sendable {
-    private static let attemptsMax = 5
+    /// How long to wait for a failover, or for the lease of an interrupted backup to expire.
+    private static let retryTime: Duration = .seconds(7)
 
     let folder: BackupFolder
     /// The read limit in bytes per second, or `nil` for no limit.
@@ -15,6 +16,9 @@ final class BackupRun: Sendable {
     /// Whether every page is stored again, even if the previous backup has it.
     let isFull: Bool
     let nodes: [NodeConnection]
+    /// Identifies this backup's leases on the nodes, as a JSON string.
+    private let session: [UInt8] = Array("\"\(UUID())\"".utf8)
+    private let settings: ClusterRequest.Settings?
     private let bytesRead = Atomic(0)
     /// The indices of the nodes that this backup has locked, so that it releases only its own locks.
     private let held = Mutex<[Int]>([])
@@ -29,6 +33,7 @@ final class BackupRun: Sendable {
         var description: BackupNode
         var sources: [Source]
         var pieceBytes: Int
+        var unavailable: [UInt32]
     }
 
     struct Outcome {
@@ -39,12 +44,17 @@ final class BackupRun: Sendable {
         /// The bytes that were written to the folder.
         var copied = 0
         var partitions = 0
+        var unavailable: [UInt32] = []
     }
 
     init(from node: NodeConnection, to folder: BackupFolder, rate: Double?, isFull: Bool = false) async throws
     {
         (self.folder, self.rate, self.isFull) = (folder, rate, isFull)
         nodes = try await node.members()
+        let cluster: ClusterDocument = try node.decode(from: await node.get("/cluster"))
+        settings = cluster.replicationFactor.map {
+            .init(replicationFactor: $0, inSyncMin: cluster.inSyncMin, voters: cluster.voterTarget)
+        }
     }
 
     /// - Parameter isTemporary: whether the copy is discarded, so that nodes must not count it as a backup.
@@ -52,17 +62,30 @@ final class BackupRun: Sendable {
         try await folder.store.create()
         // Access the store first, so that a wrong bucket or key fails before any node pauses its messages.
         let existing = try await folder.store.list(PartitionArchive.directory)
+        let renewals = nodes.map { node in
+            Task { [session] in
+                while (try? await Task.sleep(for: .seconds(1))) != nil {
+                    _ = try? await node.send(.POST, "/backup/renew", session)
+                }
+            }
+        }
+        defer { for task in renewals { task.cancel() } }
         do {
             let cut = try await cut()
-            // A node releases its snapshots if it receives no backup request for some time.
-            let reminder = Task { [nodes] in
+            guard cut.unavailable.isEmpty || !isTemporary else {
+                throw OperatorFailure.ended(
+                    "\(cut.unavailable.count) partitions are unavailable at the moment")
+            }
+            // Nodes of earlier releases have no leases, and expire a backup that sends no other request.
+            let reminder = Task { [nodes, session] in
                 while (try? await Task.sleep(for: .seconds(20))) != nil {
-                    for node in nodes { _ = try? await node.send(.POST, "/backup/flow") }
+                    for node in nodes { _ = try? await node.send(.POST, "/backup/flow", session) }
                 }
             }
             defer { reminder.cancel() }
             let outcome = try await copy(cut, existing: existing)
-            await end(isTemporary ? "end" : "done")
+            await end(isTemporary || !cut.unavailable.isEmpty ? "end" : "done")
+            await folder.deleteAbandonedFiles(among: existing)
             return outcome
         } catch {
             await end()
@@ -76,7 +99,7 @@ final class BackupRun: Sendable {
             defer { held = [] }
             return held
         }
-        for index in held { _ = try? await nodes[index].send(.POST, "/backup/\(word)") }
+        for index in held { _ = try? await nodes[index].send(.POST, "/backup/\(word)", session) }
     }
 
     // MARK: Consistent snapshot
@@ -84,17 +107,23 @@ final class BackupRun: Sendable {
     /// Takes a snapshot on every node while message delivery is paused on all of them.
     private func cut() async throws -> ClusterSnapshot {
         var lastFailure = ""
-        for attempt in 0..<Self.attemptsMax {
+        let deadline = ContinuousClock.now + Self.retryTime
+        for attempt in 0... {
+            let isLast = ContinuousClock.now >= deadline
             if attempt > 0 {
                 await end()
                 try await Task.sleep(for: .seconds(1))
             }
             do {
-                if let cut = try await attemptSnapshot(&lastFailure) { return cut }
+                if let cut = try await attemptSnapshot(&lastFailure), cut.unavailable.isEmpty || isLast {
+                    return cut
+                }
             } catch let failure as OperatorFailure {
-                guard case .refused(let error) = failure, error.group == "node" else { throw failure }
+                guard case .refused(let error) = failure, error.group == "node" || error.is(.backupBusy)
+                else { throw failure }
                 lastFailure = error.message
             }
+            if isLast { break }
         }
         throw OperatorFailure.ended("the backup failed: \(lastFailure)")
     }
@@ -102,7 +131,7 @@ final class BackupRun: Sendable {
     private func attemptSnapshot(_ lastFailure: inout String) async throws -> ClusterSnapshot? {
         var description: BackupNode?
         for (index, node) in nodes.enumerated() {
-            let found: BackupNode = try node.decode(from: await node.send(.POST, "/backup/hold"))
+            let found: BackupNode = try node.decode(from: await node.send(.POST, "/backup/hold", session))
             held.withLock { $0.append(index) }
             if let description, description.cluster != found.cluster {
                 throw OperatorFailure.ended("\(node.location) belongs to another cluster")
@@ -111,13 +140,15 @@ final class BackupRun: Sendable {
         }
         let marks = try await withThrowingTaskGroup(of: (NodeConnection, BackupMarks).self) { group in
             for node in nodes {
-                group.addTask { (node, try node.decode(from: await node.send(.POST, "/backup/mark"))) }
+                group.addTask {
+                    (node, try node.decode(from: await node.send(.POST, "/backup/mark", self.session)))
+                }
             }
             return try await group.reduce(into: []) { $0.append($1) }
         }
         var isHeld = true
         for node in nodes {
-            let flow: BackupFlow = try node.decode(from: await node.send(.POST, "/backup/flow"))
+            let flow: BackupFlow = try node.decode(from: await node.send(.POST, "/backup/flow", session))
             isHeld = isHeld && flow.held
         }
         guard let description, isHeld else {
@@ -125,9 +156,9 @@ final class BackupRun: Sendable {
             return nil
         }
         let served = marks.flatMap { $0.1.marks.map(\.partition) + $0.1.empty }.sorted()
-        guard served == Array(0..<UInt32(description.partitions)) else {
-            lastFailure =
-                "\(description.partitions - Set(served).count) partitions have no owner at the moment"
+        let unavailable = Set(0..<UInt32(description.partitions)).subtracting(served).sorted()
+        guard !served.isEmpty, served.count + unavailable.count == description.partitions else {
+            lastFailure = served.isEmpty ? "no partition is available" : "partitions are changing owners"
             return nil
         }
         let sources = marks.flatMap { node, marks in
@@ -141,7 +172,7 @@ final class BackupRun: Sendable {
         }
         return ClusterSnapshot(
             description: description, sources: sources.sorted { $0.part.partition < $1.part.partition },
-            pieceBytes: marks.map(\.1.pieceBytes).max() ?? 0)
+            pieceBytes: marks.map(\.1.pieceBytes).max() ?? 0, unavailable: unavailable)
     }
 
     // MARK: Copying
@@ -158,11 +189,11 @@ final class BackupRun: Sendable {
 
     private func copy(_ cut: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
         let (node, tokens) = (cut.description, try await accessTokens())
-        let previous = isFull ? [] : try await folder.newest(of: node.cluster)?.parts ?? []
+        let previous = try await folder.newest(of: node.cluster)?.parts ?? []
         let bases = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
         let saved = try await cut.sources.mapConcurrently { [self] source in
-            let base = bases[source.part.partition]
+            let base = isFull ? nil : bases[source.part.partition]
             if let base, base.hasSameContents(as: source.part), base.files.allSatisfy({ existing[$0] != nil })
             {
                 return (part: base, written: 0)
@@ -170,14 +201,27 @@ final class BackupRun: Sendable {
             let file = try await download(source, pieceBytes: cut.pieceBytes, since: start)
             return try await folder.archive.save(source.part, from: file, after: base, existing: existing)
         }
-        let name = try await folder.save(
-            BackupManifest(
-                release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
-                parts: saved.map(\.part), accessTokens: tokens))
+        // This fails if another backup has taken over, whose snapshots could have been mixed into the files.
+        for node in nodes {
+            do throws(OperatorFailure) { _ = try await node.send(.POST, "/backup/flow", session) } catch {
+                if case .refused = error { throw error }
+            }
+        }
+        let earlier = cut.unavailable.compactMap { bases[$0] }.filter {
+            $0.files.allSatisfy { existing[$0] != nil }
+        }
+        var manifest = BackupManifest(
+            release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
+            parts: saved.map(\.part) + earlier, accessTokens: tokens)
+        manifest.settings = settings
+        if !cut.unavailable.isEmpty {
+            (manifest.format, manifest.unavailable) = (BackupManifest.formatPartial, cut.unavailable)
+        }
+        let name = try await folder.save(manifest)
         return Outcome(
             name: name, cluster: node.cluster, hasAccessTokens: tokens != nil,
             bytes: saved.reduce(0) { $0 + $1.part.bytes }, copied: saved.reduce(0) { $0 + $1.written },
-            partitions: saved.count)
+            partitions: saved.count, unavailable: cut.unavailable)
     }
 
     /// Downloads and verifies a state store. Verification needs the whole file, even if few pages changed.
@@ -185,6 +229,7 @@ final class BackupRun: Sendable {
         _ source: Source, pieceBytes: Int, since start: ContinuousClock.Instant
     ) async throws -> ScratchFile {
         let file = try ScratchFile(in: folder.store.scratchDirectory)
+        file.makeAnonymous()
         var offset = 0
         for piece in 0..<((source.part.bytes - 1) / pieceBytes + 1) {
             try Task.checkCancellation()

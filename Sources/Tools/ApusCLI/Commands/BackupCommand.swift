@@ -1,6 +1,7 @@
 import ApusBackup
 import ApusProtocol
 import ApusS3
+import ApusStorage
 import ArgumentParser
 import Foundation
 
@@ -8,6 +9,14 @@ struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup", abstract: "Back up and restore actor data.",
         subcommands: [Create.self, List.self, Verify.self, Restore.self])
+
+    /// Throws if partitions were unavailable during a backup.
+    private static func requireComplete(_ name: String, _ unavailable: [UInt32]?, _ advice: String) throws {
+        guard let unavailable, !unavailable.isEmpty else { return }
+        let numbers = unavailable.map { "\($0)" }.joined(separator: ", ")
+        throw OperatorFailure.ended(
+            "backup \(name) is partial: it has older data or none for partitions \(numbers); \(advice)")
+    }
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -95,6 +104,8 @@ struct BackupCommand: AsyncParsableCommand {
                         \(others.joined(separator: ", ")); --keep does not delete those
                         """)
                 }
+                try BackupCommand.requireComplete(
+                    made.name, made.unavailable, "see `apus cluster partitions --troubled`")
                 if let keep { try await folder.keep(keep, of: made.cluster) }
             }
         }
@@ -116,18 +127,26 @@ struct BackupCommand: AsyncParsableCommand {
                 var table = TextTable([
                     ("BACKUP", .left), ("PARTITIONS", .right), ("SIZE", .right), ("CLUSTER", .left),
                 ])
+                var unreadable = 0
                 for backup in try await folder.backups() {
                     let manifest: BackupManifest
                     do { manifest = try backup.manifest.get() } catch {
                         Console.printError("apus: \(error)")
+                        unreadable += 1
                         continue
                     }
                     let bytes = UInt64(manifest.parts.reduce(0) { $0 + $1.bytes })
                     table.add([
-                        backup.name, "\(manifest.parts.count)", Phrases.bytes(bytes), manifest.cluster,
+                        backup.name,
+                        "\(manifest.parts.count)" + (manifest.unavailable == nil ? "" : " (partial)"),
+                        Phrases.bytes(bytes), manifest.cluster,
                     ])
                 }
-                Console.print(table.isEmpty ? ["no backups"] : table.lines(.automatic))
+                if !table.isEmpty { Console.print(table.lines(.automatic)) }
+                guard unreadable == 0 else {
+                    throw OperatorFailure.ended("unreadable backups: \(unreadable)")
+                }
+                if table.isEmpty { Console.print("no backups") }
             }
         }
     }
@@ -152,8 +171,9 @@ struct BackupCommand: AsyncParsableCommand {
                 let manifest = try await folder.manifest(name)
                 _ = try manifest.accessTable()
                 _ = try await manifest.parts.mapConcurrently {
-                    _ = try await folder.archive.load($0, into: NSTemporaryDirectory())
+                    _ = try await folder.archive.load($0, into: NSTemporaryDirectory(), isAnonymous: true)
                 }
+                try BackupCommand.requireComplete(name, manifest.unavailable, "its files are intact")
                 Console.print("\(name) is intact: \(manifest.parts.count) partitions")
             }
         }
@@ -179,6 +199,9 @@ struct BackupCommand: AsyncParsableCommand {
             completion: .directory)
         var data: String
 
+        @Flag(help: "Restore a backup during which some partitions were unavailable.")
+        var acceptDataLoss: Bool = false
+
         @OptionGroup(title: "Object storage") var s3: S3Options
 
         func validate() throws {
@@ -191,9 +214,18 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             try await Self.performAsync {
                 let folder = try s3.folder(at: folder)
+                // From here on, a failure must prevent a node from starting with an empty directory.
+                do throws(StoreError) { _ = try StagedBackup(directory: data).makeDownloadDirectory() } catch
+                {
+                    throw OperatorFailure.ended("\(error)")
+                }
                 try await source.requireOne(in: folder)
                 let name = try await folder.name(at: time.at, of: source.cluster)
                 let manifest = try await folder.manifest(name)
+                if !acceptDataLoss {
+                    try BackupCommand.requireComplete(
+                        name, manifest.unavailable, "choose another with --at, or pass --accept-data-loss")
+                }
                 let tokens = try manifest.accessTable()
                 try await folder.restore(manifest, named: name, into: data)
                 Console.print(

@@ -70,13 +70,18 @@ final class StateFile {
     }
 
     /// Opens an existing file.
-    /// - Parameter isImmutable: the file belongs to a backup or a snapshot, and is only read.
-    init(path: String, what: String, isImmutable: Bool = false) throws(StoreError) {
+    /// `isImmutable` marks a file of a backup or a snapshot, which is only read. `opened` is an existing connection.
+    init(path: String, what: String, isImmutable: Bool = false, opened: Connection? = nil) throws(StoreError)
+    {
         self.path = path
         self.what = what
         do {
-            connection =
-                try isImmutable ? Connection(unchanging: path) : Connection(path: path, create: false)
+            if let opened {
+                connection = opened
+            } else {
+                connection =
+                    try isImmutable ? Connection(unchanging: path) : Connection(path: path, create: false)
+            }
             if !isImmutable { try Self.prepare(connection) }
             version = try Self.version(of: connection, what: what)
             let meta = try connection.statement(
