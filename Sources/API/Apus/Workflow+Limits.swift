@@ -1,13 +1,13 @@
 /// Steps whose attempts wait for a ``StepLimit``. A step's compensation waits for the same limit.
 ///
-/// The released overloads cannot gain a parameter, so they forward to these implementations, which are
+/// The overloads without a limit forward to these implementations, which are
 /// inlined to save an asynchronous call.
 extension Workflow {
     /// Performs a side effect, subject to a concurrency or rate limit.
     @discardableResult
     @inline(__always)
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         ephemeral: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Value,
@@ -17,7 +17,7 @@ extension Workflow {
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
-                rollback: compensation(rollback, of: name), limit: limit))
+                rollback: compensation(rollback, of: name), limit: limit, formerName: formerly))
         return try record(of: name).value(of: result, as: Value.self)
     }
 
@@ -26,21 +26,22 @@ extension Workflow {
     /// The effect receives the current ``StepAttempt``.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         ephemeral: Bool = false,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
-            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            ephemeral: ephemeral,
             { try await effect(.running) }, rollback: rollback)
     }
 
     /// Performs a side effect that has no result, subject to a concurrency or rate limit.
     @inline(__always)
     public mutating func step(
-        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         ephemeral: Bool = false, rollbackOnFailure: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Void,
@@ -50,21 +51,23 @@ extension Workflow {
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
-                rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure, limit: limit))
+                rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure, limit: limit,
+                formerName: formerly))
     }
 
     /// Performs a side effect that has no result, subject to a concurrency or rate limit.
     ///
     /// The effect receives the current ``StepAttempt``.
     public mutating func step(
-        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         ephemeral: Bool = false, rollbackOnFailure: Bool = false,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
         try await step(
-            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            ephemeral: ephemeral,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, rollback: rollback)
     }
 
@@ -72,7 +75,7 @@ extension Workflow {
     @discardableResult
     @inline(__always)
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable () async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
@@ -82,7 +85,7 @@ extension Workflow {
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
                 effect: Self.recording(effect), commit: committing(commit, of: name),
-                rollback: compensation(rollback, of: name), limit: limit))
+                rollback: compensation(rollback, of: name), limit: limit, formerName: formerly))
         return try record(of: name).value(of: result, as: Value.self)
     }
 
@@ -91,21 +94,21 @@ extension Workflow {
     /// The effect receives the current ``StepAttempt``.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
-            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             { try await effect(.running) }, commit: commit, rollback: rollback)
     }
 
     /// Performs a side effect that has no result, subject to `limit`, then commits a turn.
     @inline(__always)
     public mutating func step(
-        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable () async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
@@ -116,21 +119,21 @@ extension Workflow {
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
                 effect: Self.recording(effect), commit: committing(commit),
                 rollback: Self.compensation(rollback),
-                limit: limit))
+                limit: limit, formerName: formerly))
     }
 
     /// Performs a side effect that has no result, subject to `limit`, then commits a turn.
     ///
     /// The effect receives the current ``StepAttempt``.
     public mutating func step(
-        _ name: String, limit: StepLimit?, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit?, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
         try await step(
-            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             { try await effect(.running) }, commit: commit, rollback: rollback)
     }
 

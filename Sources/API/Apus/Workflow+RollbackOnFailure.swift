@@ -15,7 +15,7 @@ extension Workflow {
     /// receives nil instead of the result.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         ephemeral: Bool = false, rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable () async throws -> Value,
@@ -26,28 +26,29 @@ extension Workflow {
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
                 rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure,
-                limit: limit))
+                limit: limit, formerName: formerly))
         return try record(of: name).value(of: result, as: Value.self)
     }
 
     /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         ephemeral: Bool = false, rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
         rollback: @escaping @Sendable (Value?) async throws -> Void
     ) async throws -> Value {
         try await step(
-            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            ephemeral: ephemeral,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, rollback: rollback)
     }
 
     /// Performs an effect and commits its result; the compensation can run even without a result.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable () async throws -> Value,
@@ -59,14 +60,14 @@ extension Workflow {
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: false, effect: Self.recording(effect), commit: committing(commit, of: name),
                 rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure,
-                limit: limit))
+                limit: limit, formerName: formerly))
         return try record(of: name).value(of: result, as: Value.self)
     }
 
     /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Value,
@@ -74,14 +75,14 @@ extension Workflow {
         rollback: @escaping @Sendable (Value?) async throws -> Void
     ) async throws -> Value {
         try await step(
-            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,
             rollback: rollback)
     }
 
     /// Performs an effect and its commit turn; the compensation can run even if the step fails.
     public mutating func step(
-        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable () async throws -> Void,
@@ -93,12 +94,12 @@ extension Workflow {
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
                 ephemeral: false, effect: Self.recording(effect), commit: committing(commit),
                 rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure,
-                limit: limit))
+                limit: limit, formerName: formerly))
     }
 
     /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
     public mutating func step(
-        _ name: String, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
         rollbackOnFailure: Bool,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
@@ -106,7 +107,7 @@ extension Workflow {
         rollback: @escaping @Sendable () async throws -> Void
     ) async throws {
         try await step(
-            name, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
+            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,
             rollback: rollback)
     }

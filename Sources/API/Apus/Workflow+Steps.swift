@@ -7,6 +7,8 @@ extension Workflow {
     /// The effect runs at least once. Use `StepAttempt.idempotencyKey` to make it safe to repeat.
     /// - Parameters:
     ///   - name: Identifies the step in the history. It must be unique within its scope.
+    ///   - formerly: The step's name before a rename. A run that started the step under that name keeps it,
+    ///     with its idempotency key.
     ///   - retry: The retry policy. The default retries indefinitely.
     ///   - retryIf: Receives the error of an attempt. Return `false` to fail the step immediately.
     ///   - timeout: The time limit of one attempt, or `nil` for no limit.
@@ -17,13 +19,15 @@ extension Workflow {
     /// - Throws: ``StepFailure`` when no retries remain.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), ephemeral: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Value,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
-            name, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral, effect,
+            name, formerly: formerly, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout,
+            ephemeral: ephemeral, effect,
             rollback: rollback)
     }
 
@@ -32,38 +36,44 @@ extension Workflow {
     /// With `rollbackOnFailure`, the step is compensated even if it fails, because it may have had a partial
     /// effect.
     public mutating func step(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), ephemeral: Bool = false, rollbackOnFailure: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
         try await step(
-            name, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: ephemeral,
+            name, formerly: formerly, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout,
+            ephemeral: ephemeral,
             rollbackOnFailure: rollbackOnFailure, effect, rollback: rollback)
     }
 
     /// Performs a side effect, then commits its result together with a turn that runs exactly once.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), _ effect: @escaping @Sendable () async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
         try await step(
-            name, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, effect, commit: commit,
+            name, formerly: formerly, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, effect,
+            commit: commit,
             rollback: rollback)
     }
 
     /// Performs a side effect that has no result, then commits a turn that runs exactly once.
     public mutating func step(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), _ effect: @escaping @Sendable () async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
         try await step(
-            name, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, effect, commit: commit,
+            name, formerly: formerly, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, effect,
+            commit: commit,
             rollback: rollback)
     }
 

@@ -5,7 +5,8 @@ extension Workflow {
     @available(*, unavailable, message: "the result must be Codable")
     @discardableResult
     public mutating func step<Value>(
-        _ name: String, retry: RetryPolicy = .default, retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), ephemeral: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Value
     ) async throws -> Value {

@@ -146,7 +146,7 @@ struct Courier<SearchAttributes: Declarations>: DurableActor {
         let key = workflow.key.parts[0]
         let send: @Sendable () async throws -> Void = { try await services.call("\(key) send", 0) }
         switch (change, isChanged) {
-        case (.renamed, true): try await workflow.step("send", timeout: nil, send)
+        case (.renamed, true): try await workflow.step("deliver", formerly: "send", timeout: nil, send)
         case (.renamedSilently, true): try await workflow.step("deliver", timeout: nil, send)
         case (.added, true), (.addedSilently, true):
             let version = change == .added ? try await workflow.version("weighing", latest: 2) : 2

@@ -1,0 +1,218 @@
+import Apus
+import ApusClient
+import ApusTesting
+import Foundation
+import Testing
+
+/// A kind whose workflow each test supplies.
+struct ClosureActor: DurableActor {
+    typealias Body = @Sendable (inout Workflow<ClosureActor>) async throws -> Void
+    struct State: DurableState { var notes: [String] = [] }
+    struct Queues: Declarations {
+        let go = Queue<Bool>()
+        let mail = Queue<String>()
+    }
+
+    var body: Body = { _ in }
+
+    func run(_ workflow: inout Workflow<Self>) async throws { try await body(&workflow) }
+
+    func onUnreadMessages(_ turn: inout Turn<Self>, _ messages: inout UnreadMessages<Self>) throws {
+        turn.state.notes += try messages.take(from: \.mail).map { "unread \($0) \(messages.isRunCompleted)" }
+        if turn.state.notes.contains("unread poison true") { throw Unretryable("poison") }
+    }
+
+    func onFailure(_ turn: inout Turn<Self>, _ failure: RunFailure) { turn.state.notes.append("failed") }
+}
+
+struct ClosureRegistry<Release>: Registry {
+    var job: ClosureActor = ClosureActor()
+
+    init() {}
+    init(_ body: @escaping ClosureActor.Body) { job.body = body }
+}
+
+extension TestNode where R == ClosureRegistry<Int> {
+    var job: ActorReference<ClosureActor> { client.job("a") }
+
+    static func running(_ body: @escaping ClosureActor.Body) async throws -> TestNode {
+        let node = try await TestNode(ClosureRegistry<Int>(body))
+        try await node.job.create()
+        return node
+    }
+
+    func settled() async throws -> ActorSnapshot<ClosureActor.State> {
+        try await settle()
+        return try await job.snapshot()
+    }
+
+    fileprivate func change(to body: @escaping ClosureActor.Body) async throws {
+        try await deploy(switchingTo: ClosureRegistry<Bool>(body)).client.job("a").send(true, to: \.go)
+    }
+}
+
+@Suite("Changed workflows")
+struct ChangedWorkflowTests {
+    private typealias Node = TestNode<ClosureRegistry<Int>>
+
+    private let attempts = AsyncStream<String>.makeStream()
+
+    /// Starts a run whose step "send" hangs, and returns the step's idempotency key.
+    private func startHanging() async throws -> (Node, String?) {
+        let node = try await Node.running { workflow in
+            try await workflow.step("send", timeout: nil) { attempt in
+                attempts.continuation.yield(attempt.idempotencyKey)
+                try await Task.sleep(for: .hours(1))
+            }
+        }
+        return (node, await attempts.stream.first { _ in true })
+    }
+
+    private let renamed: ClosureActor.Body = { workflow in
+        let key = try await workflow.step("deliver", formerly: "send") { $0.idempotencyKey }
+        try await workflow.turn("note") { $0.state.notes = [key] }
+    }
+
+    @Test(
+        "A renamed step keeps the key of its attempt, and new runs use the new name",
+        arguments: [true, false])
+    func rename(isRecorded: Bool) async throws {
+        let (node, key) = try await startHanging()
+        if isRecorded { try await node.change(to: renamed) } else { try node.deploy(.init(renamed)) }
+        #expect(try await node.settled().state.notes == [key])
+        try await node.client.job("b").create()
+        try await node.settle()
+        #expect(try await node.history(of: node.client.job("b")).hasPrefix("deliver: step completed"))
+    }
+
+    @Test("An undeclared rename stalls the run until it is declared", arguments: [true, false])
+    func undeclaredRename(usesRemoved: Bool) async throws {
+        let (node, key) = try await startHanging()
+        try await node.change { workflow in
+            if usesRemoved { try await workflow.removed("send", was: .step) }
+            try await workflow.step("deliver") {}
+        }
+        #expect(try await node.settled().run?.reason?.contains("`formerly:`") == true)
+        try await node.change(to: renamed)
+        #expect(try await node.settled().state.notes == [key])
+    }
+
+    @Test("A slow attempt is recorded before a crash, and can be abandoned explicitly")
+    func slowAttempt() async throws {
+        let node = try await Node(.init { try await $0.step("send") {} })
+        node.delay(step: "send", by: .seconds(20))
+        try await node.job.create()
+        try await node.advance(by: .milliseconds(100))
+        try node.deploy(.init { try await $0.step("deliver") {} })
+        #expect(try await node.settled().run?.status == "stalled")
+        try await node.change { workflow in
+            try await workflow.removed("send", was: .step, abandoningAttempt: true)
+            try await workflow.step("deliver") {}
+        }
+        #expect(try await node.settled().run?.status == "completed")
+    }
+
+    /// Handles one of three items, deploys other items, and handles the rest.
+    private func fanOut<Old: Sendable, New: Sendable>(
+        _ old: [Old], _ oldName: @escaping @Sendable (Old) -> String, _ new: [New],
+        _ newName: @escaping @Sendable (New) -> String
+    ) async throws -> String {
+        func body<Item: Sendable>(
+            _ items: [Item], _ name: @escaping @Sendable (Item) -> String
+        ) -> ClosureActor.Body {
+            { workflow in
+                let results: [String] = try await workflow.forEach("all", over: items, limit: 1) {
+                    branch, item in
+                    _ = try await branch.next("wait", from: \.go)
+                    try await branch.turn("note") { $0.state.notes.append(name(item)) }
+                    return try await branch.step("name") { name(item) }
+                }
+                try await workflow.turn("end") { $0.state.notes += [" "] + results }
+            }
+        }
+        let node = try await Node.running(body(old, oldName))
+        try await node.job.send(true, to: \.go)
+        try await node.settle()
+        try await node.change(to: body(new, newName))
+        try await node.job.send(true, to: \.go)
+        let end = try await node.settled()
+        return end.state.notes.joined()
+            + (end.run?.reason?.contains("the items differ") == true ? " stalled" : "")
+    }
+
+    @Test("A fan-out handles reordered items once each, and stalls on other items")
+    func items() async throws {
+        struct Row: Identifiable { var id: String, visits: Int }
+        struct Old: Codable { var name: String, tags: [Int] = [1, 2] }
+        struct New: Codable { var name: String, tags: [Int] = [2, 1], added: Bool = true }
+        let (abc, cab) = (["a", "b", "c"], ["c", "a", "b"])
+        #expect(try await fanOut(abc, \.self, cab, \.self) == "abc cab")
+        #expect(try await fanOut(["a", "b", "a"], \.self, ["b", "a", "a"], \.self) == "aba baa")
+        #expect(try await fanOut(abc, \.self, ["a", "b", "b"], \.self) == "a stalled")
+        #expect(try await fanOut(abc.map { ($0, 1) }, { $0.0 }, cab.map { ($0, 1) }, { $0.0 }) == "abc cab")
+        #expect(
+            try await fanOut(abc.map { Old(name: $0) }, \.name, cab.map { New(name: $0) }, \.name)
+                == "abc cab")
+        let rows = (abc.map { Row(id: $0, visits: 1) }, cab.map { Row(id: $0, visits: 2) })
+        #expect(try await fanOut(rows.0, \.id, rows.1, \.id) == "abc cab")
+        let (texts, pairs) = ([#"\"#, #"",]"#, #"",}"#], [[1, 2], [2, 1], [3, 3]])
+        #expect(try await fanOut(texts, \.self, texts.reversed(), \.self).hasPrefix(texts.joined()))
+        #expect(try await fanOut(pairs, { "\($0[0])" }, pairs.reversed(), { "\($0[0])" }) == "123 321")
+    }
+
+    @Test("Without a deploy, a divergence is blamed on nondeterminism")
+    func advice() async throws {
+        let node = try await Node.running { workflow in
+            try await workflow.step("\(UUID())") {}
+            try await workflow.sleep("pause", for: .days(1))
+        }
+        try await node.advance(by: .days(1))
+        let reason = try #require(try await node.settled().run?.reason)
+        #expect(reason.contains("not deterministic") && !reason.contains("version"))
+    }
+
+    @Test(
+        "Replaying after each operation does not change a deterministic workflow",
+        .replayingAfterEachOperation)
+    func deterministic() async throws {
+        let node = try await Node.running { workflow in
+            let ids = try await workflow.step("list") { Set(["a", "b", "c"]) }
+            try await workflow.turn("secret") { _ in UUID() }
+            try await workflow.forEach("all", over: Array(ids)) { branch, id in
+                try await branch.sleep("pause", for: .seconds(1))
+                try await branch.turn("note") { $0.state.notes.append(id) }
+            }
+            try await workflow.loop("twice", state: 0) { (loop, count) -> LoopStep<NoOutput> in
+                try await loop.step("mail") { _ = attempts.continuation.yield("mail") }
+                count += 1
+                return count < 2 ? .again : .done
+            }
+        }
+        try await node.advance(by: .seconds(1))
+        let end = try await node.settled()
+        #expect(end.run?.status == "completed" && end.state.notes.sorted() == ["a", "b", "c"])
+        attempts.continuation.finish()
+        #expect(await attempts.stream.reduce("", +) == "mailmail")
+    }
+
+    @Test(
+        "Replaying after each operation names the nondeterministic operation",
+        arguments: ["turn", "name", "send"])
+    func nondeterministic(place: String) async throws {
+        let test = try #require(Test.current)
+        try await withKnownIssue {
+            try await ReplayingTrait.replayingAfterEachOperation.provideScope(for: test, testCase: nil) {
+                let node = try await Node.running { workflow in
+                    guard workflow.key.parts == ["a"] else { return }
+                    let code = UUID().uuidString
+                    try await workflow.step(place == "name" ? "name-\(code)" : "first") {}
+                    try await workflow.turn("turn") { $0.state.notes = [place == "turn" ? code : ""] }
+                    try await workflow.send("send", code, to: \.mail, of: \ClosureRegistry<Int>.job, "b")
+                }
+                try await node.settle()
+            }
+        } matching: {
+            $0.comments.first?.rawValue.hasPrefix("job/a: \"\(place)") == true
+        }
+    }
+}
