@@ -1,5 +1,5 @@
 /// Connects the nodes of a test to its ``ReplayingTrait``.
-enum ReplayFindings {
+enum ReplayAuditSink {
     @TaskLocal static var report: (@Sendable (String) -> Void)?
 }
 
@@ -20,7 +20,7 @@ public struct ReplayingTrait: TestTrait, SuiteTrait, TestScoping {
             // A node's threads do not belong to the test, so they cannot record its issues.
             group.addTask { for await finding in findings { Issue.record("\(finding)") } }
             defer { sink.finish() }
-            try await ReplayFindings.$report.withValue({ sink.yield($0) }) { try await function() }
+            try await ReplayAuditSink.$report.withValue({ sink.yield($0) }) { try await function() }
         }
     }
 }

@@ -19,7 +19,7 @@ extension HostSettings {
     static var forTests: HostSettings {
         var settings = HostSettings(shards: 1, stepStopTimeout: .zero)
         settings.observingPause = .zero
-        settings.replayAudit = ReplayFindings.report
+        settings.replayAudit = ReplayAuditSink.report
         settings.isFirstProgram = true
         return settings
     }
