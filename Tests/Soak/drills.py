@@ -23,7 +23,7 @@ from soak import TOKEN, Failure, Node, free_ports, wait_for
 ROOT = Path(__file__).resolve().parents[2]
 KEYS = [f"c{number}" for number in range(32)]
 LOSS_SECONDS_MAX = 5
-OUTAGE_ALERTS = ["ApusNodeAway", "ApusNodeNotMember", "ApusMajorityLost", "ApusPartitionsWithoutOwner"]
+OUTAGE_ALERTS = "ApusNodeAway|ApusNodeNotMember|ApusMajorityLost|ApusPartitionsWithoutOwner"
 
 
 def increment(node: Node, key: str, amount: int) -> int | None:
@@ -138,7 +138,7 @@ class Drill:
             for name, value in scrape(node).items()
         ]
         query = {
-            "expr": f'max by (alertname) (ALERTS{{alertstate="firing",alertname=~"{"|".join(OUTAGE_ALERTS)}"}})',
+            "expr": f'max by (alertname) (ALERTS{{alertstate="firing",alertname=~"{OUTAGE_ALERTS}"}})',
             "eval_time": "10m",
             "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in expected],
         }
@@ -150,7 +150,7 @@ class Drill:
         self.shell('promtool test rules "$FILE"', FILE=str(file))
 
     def verify(self, durable_until: float = math.inf) -> None:
-        """Checks that each counter has all increments acknowledged by that time, and none that was never sent."""
+        """Checks that each counter has all increments acknowledged by that time, and no extra ones."""
         self.await_health()
         self.stop_load()
         counts = {key: increment(self.nodes[0], key, 0) or 0 for key in KEYS}

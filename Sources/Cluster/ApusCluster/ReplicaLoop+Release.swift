@@ -7,7 +7,8 @@ import Logging
 
 /// Deletes the local copies of partitions that have moved away. `Replica+Release.swift` has the rules.
 ///
-/// A request is a `ReplicationFrame` with one `confirm` for each partition. The response repeats the released ones.
+/// A request is a `ReplicationFrame` with one `confirm` for each partition. The response repeats the released
+/// ones.
 extension ReplicaLoop {
     /// The interval between requests.
     static let releaseTicks: UInt64 = 60

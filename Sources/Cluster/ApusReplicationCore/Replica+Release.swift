@@ -2,9 +2,9 @@ import ApusBase
 
 /// Decides when a node may delete its copy of a partition that has moved away (R21).
 ///
-/// The local map is no proof, because the node may have become a replica again since. The node therefore stops
-/// acknowledging, and asks the owner on the connection that carried its acknowledgements. If the owner does not
-/// count it as a replica, and no append has arrived in between, nothing depends on the copy.
+/// The local map is no proof, because the node may have become a replica again since. The node therefore
+/// stops acknowledging, and asks the owner on the connection that carried its acknowledgements. If the owner
+/// does not count it as a replica, and no append has arrived in between, nothing depends on the copy.
 extension Replica {
     /// Whether this node stores records of a partition of which it is not a replica.
     package var isSurplus: Bool {

@@ -129,7 +129,8 @@ struct Admission: Sendable {
                 $0.isUp && $0.id != me && ($0.id.rawValue == 1 || voters?.holds($0.id) == true)
             }
             let advice = holder.map {
-                "the key is on node \($0.id.rawValue) at \($0.profile.clientAddress): send the command to that node"
+                "the key is on node \($0.id.rawValue) at \($0.profile.clientAddress): "
+                    + "send the command to that node"
             }
             return ActorError(
                 .notFounder,

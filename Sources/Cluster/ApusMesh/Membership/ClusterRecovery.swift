@@ -7,8 +7,8 @@ import Foundation
 /// Assembles the data of a new cluster from the directories that survive a lost majority. It locks those
 /// directories, and does not change them.
 ///
-/// The result is a staged backup. Bootstrapping from it creates a new certificate authority, so members of the old
-/// cluster cannot connect.
+/// The result is a staged backup. Bootstrapping from it creates a new certificate authority, so members of
+/// the old cluster cannot connect.
 package struct ClusterRecovery: Sendable {
     /// The quality of the best copy of a partition.
     package enum Condition: Sendable, CaseIterable {
@@ -104,8 +104,8 @@ package struct ClusterRecovery: Sendable {
         if let other, map.map({ $0.version < other.version }) ?? true { map = other }
     }
 
-    /// Includes uncommitted entries. That is safe, because an owner already waits for a replica when it proposes to
-    /// add it to the in-sync set (R3).
+    /// Includes uncommitted entries. That is safe, because an owner already waits for a replica when it
+    /// proposes to add it to the in-sync set (R3).
     private static func replayControlLog(
         in directory: String, of identity: StoreIdentity
     ) throws -> ClusterMap? {
@@ -145,8 +145,8 @@ package struct ClusterRecovery: Sendable {
             replica: (inSync.isEmpty ? others : inSync).max {
                 ($0.end.epoch, $0.end.position) < ($1.end.epoch, $1.end.position)
             })
-        // A backup has no epochs, but only committed records. If it is ahead of an in-sync replica, the cluster
-        // continued without the survivors.
+        // A backup has no epochs, but only committed records. If it is ahead of an in-sync replica, the
+        // cluster continued without the survivors.
         for backup in restored {
             if let end = choice.replica?.end,
                 (end.time, end.position) >= (backup.end.time, backup.end.position)

@@ -44,7 +44,7 @@ extension MapCommands {
             let usable = map.nodes.count { $0.isUp && !$0.isDraining && $0.profile.weight > 0 }
             guard new.replicationFactor <= max(usable, old.replicationFactor) else {
                 throw .refused(
-                    "\(usable) nodes cannot hold \(new.replicationFactor) replicas of a partition; add nodes first"
+                    "\(usable) nodes cannot hold \(new.replicationFactor) replicas; add nodes first"
                 )
             }
             let blocked = map.partitions.count { $0.inSync.count(where: map.isLive) < new.inSyncMin }
@@ -58,8 +58,9 @@ extension MapCommands {
             return .propose(
                 .changeSettings(new, map.settingsRevision),
                 """
-                the replication factor is \(new.replicationFactor), the in-sync minimum \(new.inSyncMin), and \
-                the number of voters \(new.voterTarget); check the progress with `apus cluster show`
+                set the replication factor to \(new.replicationFactor), \
+                the in-sync minimum to \(new.inSyncMin), and \
+                the number of voters to \(new.voterTarget); check progress with `apus cluster show`
                 """)
         }
     }
@@ -73,7 +74,7 @@ extension MapCommands {
             if node.liveness == .down, held > 0 || map.voters.holds(id) {
                 throw .refused(
                     """
-                    node \(id.rawValue) is down, and other nodes have not yet taken over all of its replicas and \
+                    node \(id.rawValue) is down, and other nodes have not yet taken over its replicas and \
                     its vote; join a replacement, and check `apus cluster partitions --troubled`
                     """)
             }

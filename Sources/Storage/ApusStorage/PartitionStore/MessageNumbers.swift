@@ -2,8 +2,9 @@ import ApusBase
 
 /// Aligns the message numbers of restored partitions that are not from the same moment.
 ///
-/// A sender that is older than its receiver reuses numbers that the receiver has seen, so the receiver would drop
-/// new messages as duplicates. A consistent backup is not changed. `OutboxCore` and `InboxCore` define the items.
+/// A sender that is older than its receiver reuses numbers that the receiver has seen, so the receiver would
+/// drop new messages as duplicates. A consistent backup is not changed. `OutboxCore` and `InboxCore` define
+/// the items.
 struct MessageNumbers {
     /// The last number of each sender's streams. A stream ID is a direction and the other partition.
     private var sent: [PartitionID: [[UInt8]: UInt64]] = [:]
@@ -32,7 +33,8 @@ struct MessageNumbers {
             writer.varint(last)
             statements.append(
                 """
-                UPDATE item SET body = \(Self.literal(writer.bytes)) WHERE actor = \(ActorID.partition.rawValue) \
+                UPDATE item SET body = \(Self.literal(writer.bytes)) \
+                WHERE actor = \(ActorID.partition.rawValue) \
                 AND space = \(ItemSpace.inbox.rawValue) AND id = \(Self.literal(item.id));
                 """)
         }

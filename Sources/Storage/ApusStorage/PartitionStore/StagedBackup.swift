@@ -79,8 +79,8 @@ package struct StagedBackup {
     ///   - tables: the state store file of each non-empty partition.
     ///   - accessTokens: the contents of the access token file.
     ///   - moving: whether to move the files instead of copying them.
-    ///   - restartsRetention: whether retention periods start again. Otherwise, actors from an old backup would
-    ///     expire immediately.
+    ///   - restartsRetention: whether retention periods start again. Otherwise, actors from an old backup
+    ///     would expire immediately.
     package func prepare(
         _ origin: Origin, _ tables: [PartitionID: String], accessTokens: [UInt8]? = nil, moving: Bool = false,
         restartsRetention: Bool = true

@@ -55,7 +55,7 @@ extension ClusterCommand {
             guard acceptDataLoss || recovery.choices.allSatisfy({ $0.condition == .complete }) else {
                 throw OperatorFailure.ended(
                     """
-                    nothing was written, because partitions are stale or missing; add more directories, or pass \
+                    nothing was written, because partitions are stale or missing; add directories, or pass \
                     --accept-data-loss
                     """)
             }

@@ -84,8 +84,8 @@ extension PartitionStore {
             queue: snapshots.queue)
     }
 
-    /// Deletes a partition's log and state store atomically, by installing an empty snapshot. Do not append to
-    /// the partition until `reply` is called, on a store thread.
+    /// Deletes a partition's log and state store atomically, by installing an empty snapshot. Do not append
+    /// to the partition until `reply` is called, on a store thread.
     /// - Returns: false, without a reply, if a backup or a snapshot transfer is using the partition.
     package func deleteReplica(
         of partition: PartitionID, reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void

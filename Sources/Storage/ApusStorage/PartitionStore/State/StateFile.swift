@@ -70,7 +70,8 @@ final class StateFile {
     }
 
     /// Opens an existing file.
-    /// `isImmutable` marks a file of a backup or a snapshot, which is only read. `opened` is an existing connection.
+    /// `isImmutable` marks a file of a backup or a snapshot, which is only read. `opened` is an existing
+    /// connection.
     init(path: String, what: String, isImmutable: Bool = false, opened: Connection? = nil) throws(StoreError)
     {
         self.path = path
