@@ -1,5 +1,7 @@
 import Apus
 import ApusProtocol
+import ApusTransport
+import Foundation
 
 extension ActorReference {
     /// Waits for the actor's run across reconnections and failovers, and returns its result.
@@ -13,49 +15,49 @@ extension ActorReference {
     @discardableResult
     public func awaitRun() async throws -> Definition.RunOutput
     where Definition.RunOutput: Codable & Sendable {
-        let event = try await end()
-        let runResult = try PayloadCoding.decode(RunResult<Definition.RunOutput>.self, from: event)
-        return try runResult.actor.run.output
-            ?? PayloadCoding.decode(Definition.RunOutput.self, from: Payload.null.bytes)
+        try PayloadCoding.decode(Definition.RunOutput.self, from: await end().bytes)
     }
 
     /// Waits for a run that has no result.
     public func awaitRun() async throws where Definition.RunOutput == Void { _ = try await end() }
 
-    /// Waits for the change event that reports the end of the run. Throws unless the run completed.
-    private func end() async throws -> [UInt8] {
-        for try await event in try connection.events(address, ClientWire.changes) {
-            let report = try PayloadCoding.decode(RunReport.self, from: event.payload.bytes)
-            guard let run = report.actor?.run else { throw ActorError.notFound(address) }
-            switch run.status {
-            case "completed": return event.payload.bytes
-            case "failed", "cancelled":
-                throw RunFailure(
-                    .run, type: run.failure?.type ?? run.status,
-                    message: run.failure?.message ?? "the run was cancelled")
-            default: continue
+    /// Returns the output of the run. Throws unless the run completed.
+    private func end() async throws -> Payload {
+        while true {
+            do { return try await connection.perform(.awaitRun, on: address) } catch {
+                guard case .actor(let error) = error else { throw error }
+                switch error.typedCode {
+                case .runCancelled:
+                    // Only a caller that may describe the actor learns who cancelled the run.
+                    let failure = try? await connection.describe(address)["run"]?["failure"]
+                    let message = failure?["message"]?.string ?? error.message
+                    throw RunFailure(.run, type: failure?["type"]?.string ?? "cancelled", message: message)
+                case .runFailed:
+                    let type = error.metadata["type"] ?? "failed"
+                    throw RunFailure(
+                        .run, type: type, message: String(error.message.trimmingPrefix(type + ": ")))
+                case .actorDestroyed: throw ActorError.notFound(address)
+                // An early release lacks the operation, and a token may be able to follow but not to call.
+                case .actionNotFound, .upgradePending: return try await observeEnd()
+                case .forbidden where error.message.hasSuffix("scope: call"): return try await observeEnd()
+                case _ where error.isTransient: try await Task.sleep(for: .milliseconds(250))
+                default: throw error
+                }
             }
         }
+    }
+
+    private func observeEnd() async throws -> Payload {
+        do {
+            for try await event in try connection.events(address, ClientWire.changes) {
+                guard let json = event.payload["actor"]?["run"] else { throw ActorError.notFound(address) }
+                let run = try JSONDecoder().decode(RunDocument.self, from: Data(json.bytes))
+                guard run.hasEnded else { continue }
+                guard run.hasFailed else { return json["output"] ?? .null }
+                let message = run.failure?.message ?? "the run was cancelled"
+                throw RunFailure(.run, type: run.failure?.type ?? run.status, message: message)
+            }
+        } catch let error as ClientError { throw error.unwrapped }
         throw ClientError.closed
     }
-}
-
-/// The run status fields of a `ClientWire.changes` event.
-private struct RunReport: Decodable {
-    struct Actor: Decodable { var run: Run? }
-    struct Run: Decodable {
-        var status: String
-        var failure: Failure?
-    }
-    struct Failure: Decodable {
-        var type: String
-        var message: String
-    }
-    var actor: Actor?
-}
-
-private struct RunResult<Output: Decodable>: Decodable {
-    struct Actor: Decodable { var run: Run }
-    struct Run: Decodable { var output: Output? }
-    var actor: Actor
 }
