@@ -11,6 +11,8 @@ public struct SteeringReport: Sendable {
     public var changed: Int = 0
     /// The number of actors that needed no change.
     public var unchanged: Int = 0
+    /// The unchanged actors that were restarted, replaced or no longer matched when the command reached them.
+    public var skipped: [ActorKey] = []
     /// The errors of the actors that rejected the command.
     public var refused: [ActorKey: ActorError] = [:]
 }
@@ -56,17 +58,18 @@ extension KindReference {
             filter.statuses.isEmpty ? steering.usualStatuses : try filter.statuses.map(ActorFilter.status)
         var search = ActorSearch(try restrictedToKind(filter, fields: ["run"]))
         search.filter.statuses = Set(statuses)
-        let limited = steering.limited(to: search.filter.statuses)
         var report = SteeringReport()
         repeat {
             let document = try await connection.get(search.path)
-            let page = try JSONDecoder().decode(RunsDocument<ListedRun>.self, from: Data(document))
+            let page = try JSONDecoder().decode(RunsDocument<RunDocument>.self, from: Data(document))
             try page.confirm(search)
             for actor in page.actors {
                 let address = try actor.address
                 guard statuses.isEmpty || statuses.contains(actor.run?.status ?? "") else { continue }
                 do throws(ClientError) {
-                    let outcome = try await connection.steer(address, limited)
+                    let outcome = try await connection.steer(
+                        address, steering.limited(to: search.filter, run: actor.run?.id))
+                    if outcome.isSkipped { report.skipped.append(address.key) }
                     if outcome.changed { report.changed += 1 } else { report.unchanged += 1 }
                     progress(address.key, .success(outcome))
                 } catch {
@@ -80,8 +83,6 @@ extension KindReference {
         return report
     }
 }
-
-private struct ListedRun: Decodable { var status: String }
 
 extension ApusConnection {
     /// Tries each node in turn until one succeeds, an error is permanent, or the request timeout expires.

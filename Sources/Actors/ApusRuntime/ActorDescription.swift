@@ -12,6 +12,7 @@ extension ActorDocument {
         (awake, kept) = (!actor.isParked, try? actor.parts.retention.isKept(actor).ifTrue)
         attributes = actor.parts.attributes.record?.json
         add(actor.run.record, actor.parking, actor.parts.schedules.table, next: actor.run.nextEvent)
+        run?.id = actor.run.record.identifier(of: actor.id)
         add(actor.parts.queues.mailbox, actor.parts.outbox.undelivered(actor))
     }
 
@@ -23,6 +24,7 @@ extension ActorDocument {
         let item = try store.attributeItem(of: actor.id, in: partition)
         attributes = item.flatMap { try? AttributeRecord.decode($0) }?.json
         add(record, record?.parking ?? parking, table, next: actor.nextWake(besides: table))
+        run?.id = record?.identifier(of: actor.id)
     }
 
     private init(_ address: ActorAddress, _ created: UInt64, _ state: [UInt8], _ input: [UInt8]?) {

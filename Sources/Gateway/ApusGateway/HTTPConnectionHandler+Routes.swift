@@ -203,14 +203,18 @@ extension HTTPConnectionHandler {
         do throws(ActorError) {
             (steering, identity) = (try exchange.steering(name), try exchange.identity)
         } catch { return answer(HTTPAnswer(error)) }
+        guard steering.condition == CommandCondition() else {
+            return answer(
+                HTTPAnswer(.badRequest("ifRun and ifMatch apply to one actor; use the actor's path")))
+        }
         if search.filter.statuses.isEmpty { search.filter.statuses = Set(steering.usualStatuses) }
-        search.filter.fields = ["key"]
+        search.filter.fields = ["run"]
         let (credentials, from) = (exchange.credentials, address)
         fetch { [gateway, search] (_) throws(ActorError) in
             let page = try await gateway.page(search, for: steering, authenticatedBy: credentials, from: from)
-            let limited = steering.limited(to: search.filter.statuses)
             return await gateway.applyCommand(
-                limited, toAllOf: page, as: identity, authenticatedBy: credentials, from: from)
+                steering, toAllOf: page, matching: search.filter, as: identity, authenticatedBy: credentials,
+                from: from)
         }
     }
 

@@ -50,6 +50,8 @@ package struct ActorRequest: Sendable {
         case readStream(Payload)
         /// Destroys the actor and deletes its data.
         case destroy
+        /// Destroys the actor if it meets a condition. The reply is an `output` with a `SteeringOutcome`.
+        case delete(CommandCondition)
         /// Applies a management command. The reply is an `output` with a `SteeringOutcome`.
         case steer(Steering)
         /// Accesses the actor's database directly, bypassing its code. The reply is an `output`.

@@ -68,6 +68,7 @@ public struct Steering: Hashable, Sendable {
     public var by: String
     /// The command changes nothing unless the run has one of these statuses; empty for any status.
     public var ifStatus: [String] = []
+    package var condition: CommandCondition = CommandCondition()
 
     /// Creates a request for `command`. `by` names the caller who issues it.
     public init(_ command: Command, by: String = "") {
@@ -102,11 +103,13 @@ extension Steering {
         }
     }
 
-    /// Adds a status precondition, because a run can change between being listed and receiving the command.
-    package func limited(to statuses: Set<String>) -> Steering {
-        var limited = self
-        let selected = statuses.isEmpty ? Set(usualStatuses) : statuses
-        limited.ifStatus = ActorFilter.statuses(equivalentTo: selected).sorted()
+    /// Restricts the command to a listed run, which can change before it receives the command.
+    package func limited(to filter: ActorFilter, run: String?) -> Steering {
+        var (limited, filter) = (self, filter)
+        if filter.statuses.isEmpty { filter.statuses = Set(usualStatuses) }
+        // An owner that runs an earlier release checks only the status.
+        limited.ifStatus = ActorFilter.statuses(equivalentTo: filter.statuses).sorted()
+        limited.condition = CommandCondition(run: run, filter: filter)
         return limited
     }
 
@@ -144,7 +147,8 @@ extension Steering {
     /// The command's arguments, in the JSON form that `init(name:document:)` parses.
     public var document: Payload {
         .object(
-            ["by": by.nonEmpty, "reason": reason.nonEmpty, "ifStatus": ifStatus.nonEmpty] + encoding.members)
+            ["by": by.nonEmpty, "reason": reason.nonEmpty, "ifStatus": ifStatus.nonEmpty] + encoding.members
+                + condition.members)
     }
 }
 

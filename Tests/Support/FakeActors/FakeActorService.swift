@@ -171,7 +171,7 @@ package final class FakeActorService: ActorService {
         case .history, .read:
             guard state.counters[address] != nil else { return .failure(.notFound(address)) }
             return .success(.document(Payload("{\"entries\":[]}")))
-        case .destroy:
+        case .destroy, .delete:
             return state.counters.removeValue(forKey: address) == nil
                 ? .failure(.notFound(address)) : .success(.destroyed)
         case .action("hold", _): return nil

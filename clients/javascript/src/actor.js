@@ -229,8 +229,8 @@ export class Actor {
    * @returns {Promise<{ changed: boolean, detail: string }>} whether there was something to do, and what, in
    *   words
    */
-  #steer(command, { by, reason, rollback, preview, ...limits } = {}, more) {
-    return this.call(`apus:${command}`, { by, reason, rollback, preview, ...more }, limits)
+  #steer(command, { by, reason, rollback, preview, ifRun, ifMatch, ...limits } = {}, more) {
+    return this.call(`apus:${command}`, { by, reason, rollback, preview, ifRun, ifMatch, ...more }, limits)
   }
 
   /**

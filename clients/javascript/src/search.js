@@ -78,15 +78,17 @@ export class Search {
     // With one key, each actor receives the command once, even if a page is sent again.
     const key = crypto.getRandomValues(new Uint32Array(4)).join("-")
     const text = format(body)
-    const report = { changed: 0, unchanged: 0, rejected: /** @type {any[]} */ ([]) }
+    /** @type {{ changed: number, unchanged: number, rejected: any[], skipped?: any[] }} */
+    const report = { changed: 0, unchanged: 0, rejected: [] }
     let after
     do {
       const query = [...pairs, ...present({ after })]
       const page = await this.#send("POST", "/actors", query, { timeoutMs, signal }, { key, text })
-      for (const { kind, key: parts, changed, error } of page.actors) {
+      for (const { kind, key: parts, changed, detail, error } of page.actors) {
         if (error) report.rejected.push({ kind, key: parts, error: ApusError.from(error) })
         else if (changed) report.changed++
         else report.unchanged++
+        if (!changed && detail?.startsWith("skipped: ")) (report.skipped ??= []).push({ kind, key: parts })
       }
       after = page.more ? page.next : undefined
     } while (after !== undefined)

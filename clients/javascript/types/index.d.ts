@@ -201,6 +201,8 @@ export interface BulkOptions extends Limits {
 export interface BulkReport {
   changed: number
   unchanged: number
+  /** The unchanged actors that no longer matched when the command reached them; absent if there are none. */
+  skipped?: { kind: string; key: string[] }[]
   rejected: { kind: string; key: string[]; error: ApusError }[]
 }
 
@@ -384,6 +386,10 @@ export interface SteeringOptions extends Limits {
   /** The author to record for the command. With authentication, the token's name is recorded instead. */
   by?: string
   reason?: string
+  /** Skips the command unless the run still has this `id`. */
+  ifRun?: string
+  /** Skips the command unless the actor matches this filter, such as `status=failed&step=charge`. */
+  ifMatch?: string
 }
 
 export interface SteeringOutcome {
@@ -554,6 +560,8 @@ export interface Run {
   reason?: string
   /** The operations of unfinished joins and races that have no history entry yet. */
   open?: { path: string; kind: string; status: string; [member: string]: any }[]
+  /** Distinguishes the run from earlier and later runs at the same address. */
+  id?: string
   /** The name of the current operation, or of the step that made the run fail. */
   step?: string
   /** The error that keeps the run from progressing, such as the last error of a step that it retries. */

@@ -188,7 +188,8 @@ export class ActorPage extends View {
     }
     const recent = [...this.#tree?.byPath.values() ?? []].filter(isRewindable).slice(-stepChoicesMax)
     const steps = [...new Set([values.step, ...recent.map(({ path }) => path)])].filter(Boolean)
-    openCommand(this.actor, name, values, { bodies, input: this.#sight.actor?.input, steps })
+    const { input, run } = this.#sight.actor ?? {}
+    openCommand(this.actor, name, { ...values, ifRun: run?.id }, { bodies, input, steps })
   }
 }
 

@@ -1,18 +1,18 @@
 import { commands, statusesFor } from "./commands.js"
 import { announce, openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
-import { ask } from "./node.js"
+import { ask, client } from "./node.js"
 import { check } from "./parts.js"
 import { addressOf, toActor } from "./route.js"
 import { userName } from "./session.js"
 import { count, several } from "./words.js"
 
-/** The node applies the command to this many runs per request. */
-const pageSize = 100
+/** This many runs receive the command at once. */
+const batchSize = 50
 const sampleSize = 5
 
 /**
- * Confirms a command for all runs that match a filter, applies it, and shows the progress.
+ * Lists the runs that match a filter, confirms a command for them, and applies it to no other run.
  * @param {string} name of the command
  * @param {URLSearchParams} selected the filter, which is narrowed to the statuses that the command changes
  */
@@ -23,9 +23,12 @@ export function openBulk(name, selected) {
   filter.delete("status")
   for (const status of statusesFor(name, selected)) filter.append("status", status)
   const typed = { by: userName() ?? person.name, reason: "", rollback: false }
-  const progress = { changed: 0, same: 0, failed: /** @type {any[]} */ ([]) }
+  const progress = { changed: 0, same: 0, skipped: /** @type {any[]} */ ([]),
+    failed: /** @type {any[]} */ ([]) }
   /** @type {{ total?: number, sample: any[], error?: string }} */
   const match = { sample: [] }
+  /** @type {Target[]} */
+  const targets = []
   let phase = /** @type {"asking" | "working" | "over"} */ ("asking")
 
   const begin = async () => {
@@ -34,17 +37,18 @@ export function openBulk(name, selected) {
     if (!userName()) person.name = typed.by
     dialog.draw()
     try {
-      for await (const results of apply(name, filter, typed)) {
+      for await (const results of apply(name, targets, filter, typed)) {
         progress.failed.push(...results.filter(({ error }) => error))
         progress.changed += results.filter(({ changed }) => changed).length
-        progress.same += results.filter(({ changed }) => changed === false).length
+        progress.skipped.push(...results.filter(isSkipped))
+        progress.same += results.filter(result => result.changed === false && !isSkipped(result)).length
         dialog.draw()
         if (phase !== "working") break
       }
     } catch (error) { match.error = `The command stopped early: ${error.message}` }
     phase = "over"
-    // The dialog stays open only to show failures.
-    if (progress.failed.length === 0 && !match.error) dialog.close()
+    // The dialog stays open only to show failed and skipped runs.
+    if (progress.failed.length + progress.skipped.length === 0 && !match.error) dialog.close()
     if (!dialog.isOpen()) announce(`${verb} ${summary(progress, match.total)} ${match.error ?? ""}`.trim())
     dialog.draw()
     dispatchEvent(new Event("command-finished"))
@@ -60,26 +64,41 @@ export function openBulk(name, selected) {
         && h("button", { class: command.isGrave ? "grave" : "main" }, `${verb} ${count(match.total ?? 0)}`)),
   ], { submit: begin, closed: () => { phase = "over" } })
 
-  Promise.all([ask(`actors/count?${filter}`),
-    ask(`actors?${filter}&fields=createdAt&limit=${sampleSize}`)]).then(
-    ([counted, listed]) => Object.assign(match, { total: counted.count, sample: listed.actors }),
-    error => { match.error = `Cannot count the runs: ${error.message}` },
-  ).finally(dialog.draw)
+  const list = async () => {
+    const search = new URLSearchParams([...filter, ["fields", "run"], ["limit", "1000"]])
+    for (let more = true; more && phase === "asking";) {
+      const page = await ask(`actors?${search}`)
+      for (const { kind, key, run } of page.actors) targets.push({ kind, key, ifRun: run?.id })
+      search.set("after", page.next)
+      more = page.more
+    }
+    Object.assign(match, { total: targets.length, sample: targets.slice(0, sampleSize) })
+  }
+  list().catch(error => { match.error = `Cannot count the runs: ${error.message}` }).finally(dialog.draw)
 }
 
+/** @typedef {{ kind: string, key: string[], ifRun?: string }} Target */
+
+/** @param {{ changed?: boolean, detail?: string }} result */
+const isSkipped = ({ changed, detail }) => !changed && Boolean(detail?.startsWith("skipped: "))
+
 /**
- * Yields the outcomes of each page.
+ * Yields the outcomes of each batch. The owner skips a run that was restarted or no longer matches.
  * @param {string} name
+ * @param {Target[]} targets
  * @param {URLSearchParams} filter
  * @param {object} body
+ * @returns {AsyncGenerator<any[]>}
  */
-async function* apply(name, filter, body) {
-  const search = new URLSearchParams([...filter, ["command", name], ["limit", String(pageSize)]])
-  for (let more = true; more;) {
-    const page = await ask(`actors?${search}`, { method: "POST", body })
-    yield page.actors
-    search.set("after", page.next)
-    more = page.more
+async function* apply(name, targets, filter, body) {
+  // An owner that runs an earlier release checks only the status.
+  const input = { ...body, ifMatch: String(filter), ifStatus: statusesFor(name, new URLSearchParams()) }
+  const gone = { changed: false, detail: "skipped: the actor no longer exists" }
+  for (let start = 0; start < targets.length; start += batchSize) {
+    yield await Promise.all(targets.slice(start, start + batchSize).map(({ kind, key, ifRun }) =>
+      client.actor(kind, key).call(`apus:${name}`, { ...input, ifRun })
+        .catch(error => error.is?.("actor", "not_found") ? gone : { error })
+        .then(outcome => ({ kind, key, ...outcome }))))
   }
 }
 
@@ -106,26 +125,28 @@ function question(name, { total, sample }, typed) {
 }
 
 /**
- * @param {{ changed: number, same: number, failed: any[] }} progress
+ * @param {{ changed: number, same: number, skipped: any[], failed: any[] }} progress
  * @param {number} total
  */
-function summary({ changed, same, failed }, total) {
-  const done = changed + same + failed.length
+function summary({ changed, same, skipped, failed }, total) {
+  const done = changed + same + skipped.length + failed.length
   return `${count(done)} of ${count(Math.max(done, total))}: ${count(changed)} changed, `
-    + `${count(same)} unchanged, ${count(failed.length)} failed.`
+    + `${count(same)} unchanged, ${count(failed.length)} failed`
+    + (skipped.length > 0 ? `, ${count(skipped.length)} skipped.` : ".")
 }
 
 /**
- * @param {{ changed: number, same: number, failed: any[] }} progress
+ * @param {{ changed: number, same: number, skipped: any[], failed: any[] }} progress
  * @param {number} total
  * @param {() => void} close
  */
-function report({ changed, same, failed }, total, close) {
-  const done = changed + same + failed.length
+function report({ changed, same, skipped, failed }, total, close) {
+  const done = changed + same + skipped.length + failed.length
   return [
     h("progress", { value: done, max: Math.max(done, total), "aria-label": "Progress" }),
-    h("p", { role: "status" }, summary({ changed, same, failed }, total)),
-    h("ul.failures", failed.slice(0, 200).map(actor => h("li",
-      h("a", { href: toActor(actor), onclick: close }, addressOf(actor)), `: ${actor.error.message}`))),
+    h("p", { role: "status" }, summary({ changed, same, skipped, failed }, total)),
+    h("ul.failures", [...failed, ...skipped].slice(0, 200).map(actor => h("li",
+      h("a", { href: toActor(actor), onclick: close }, addressOf(actor)),
+      `: ${actor.error?.message ?? actor.detail}`))),
   ]
 }

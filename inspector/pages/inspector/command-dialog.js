@@ -142,7 +142,7 @@ function complaint(name, error) {
 function summary(name, answer) {
   const say = {
     send: () => `Message ${answer} was added to the queue.`,
-    destroy: () => "The actor was destroyed.",
+    destroy: () => answer?.changed === false ? `No change: ${answer.detail}.` : "The actor was destroyed.",
     create: () => answer ? "The actor was created." : "The actor already exists.",
   }[name] ?? (() => `${answer.changed ? "Done" : "No change"}: ${answer.detail}.`)
   return say()

@@ -15,7 +15,7 @@ import { groups } from "./statuses.js"
 
 const going = ["pending", "running", "sleeping", "waiting", "retrying"]
 /** @param {Record<string, any>} values */
-const who = ({ by, reason }) => ({ by: by || undefined, reason: reason || undefined })
+const who = ({ by, reason, ifRun }) => ({ by: by || undefined, reason: reason || undefined, ifRun })
 
 /** @type {Record<string, Command>} */
 export const commands = {
@@ -121,7 +121,10 @@ export const commands = {
     title: "Destroy",
     says: "Deletes the actor with its state, history, messages and database. This cannot be undone.",
     fields: ["confirm"], isGrave: true,
-    perform: actor => actor.destroy(),
+    perform: (actor, { ifRun }) => actor.call("apus:delete", { ifRun, includeKept: true }).catch(error => {
+      if (!error.is?.("cluster", "upgrade_pending")) throw error
+      return actor.destroy()
+    }),
   },
 }
 

@@ -47,7 +47,13 @@ extension ActorRequest {
             case .database(let request): ["database", request.command.rawValue]
             default: [operation.definition.name]
             }
-        return RequestFingerprint(names: names, json: operation.input.bytes, caller: caller)
+        var input = operation.input
+        if case .steer(var steering) = operation {
+            // A retried bulk command lists its actors again, and finds the runs that it has restarted.
+            steering.condition = CommandCondition()
+            input = steering.document
+        }
+        return RequestFingerprint(names: names, json: input.bytes, caller: caller)
     }
 
     fileprivate func isRetry(of entry: DeduplicationCore.Entry) -> Bool {

@@ -33,6 +33,15 @@ extension LiveActor {
             parts.actions.respond(to: request, .hook("onDestroy"), self) {
                 (.destroyed, try instance.destroy(now: now, caller: request.request.context))
             }
+        case .delete(let condition):
+            // The shard has just checked the condition, but `onWake` may have kept the actor since.
+            if condition.skipsKept, (try? parts.retention.isKept(self)) != false {
+                return replyToRead(request, with: .success(.output(SteeringOutcome.kept.document)))
+            }
+            let reply = ActorReply.output(SteeringOutcome(changed: true, detail: "deleted").document)
+            parts.actions.respond(to: request, .hook("onDestroy"), self) {
+                (reply, try instance.destroy(now: now, caller: request.request.context))
+            }
         case .database(let use): parts.database.perform(use, request, self)
         case .connection(let use): parts.connections?.perform(use, request, self)
         // The shard handles all other operations itself.

@@ -25,7 +25,8 @@ struct ManagementCommand {
         }
     }
 
-    func perform() {
+    /// - Parameter violation: the outcome if the actor does not meet the command's condition.
+    func perform(unless violation: SteeringOutcome? = nil) {
         actor.touch()
         defer {
             if actor.lifecycle.isCommandOnly, actor.lifecycle.isActive {
@@ -35,6 +36,7 @@ struct ManagementCommand {
             }
         }
         if actor.replyIfDuplicate(request) { return }
+        if let violation { return actor.replyToRead(request, with: .success(.output(violation.document))) }
         do {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
             actor.parts.retention.noteUse(actor)

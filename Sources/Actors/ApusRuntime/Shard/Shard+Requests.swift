@@ -75,6 +75,7 @@ extension Shard {
         case .getOrCreate(let input): try getOrCreate(request, partition, input: input, mustBeNew: false)
         case .create(let input): try getOrCreate(request, partition, input: input, mustBeNew: true)
         case .destroy, .database: try perform(request, partition)
+        case .delete(let condition): try delete(request, partition, if: condition)
         case .connection(let use):
             if try !partition.connections.serve(use, request) { try perform(request, partition) }
         case .steer(let steering): try steer(request, partition, steering)
@@ -120,6 +121,21 @@ extension Shard {
         }
         // `onWake` may have destroyed the actor.
         if actor.lifecycle.isLeaving { actor.slot.queue.block(request) } else { actor.perform(request) }
+    }
+
+    private func delete(
+        _ request: ShardRequest, _ partition: OwnedPartition, if condition: CommandCondition
+    ) throws {
+        do {
+            let actor = try lookUp(request.request.target, in: partition)
+            if let violation = try condition.violation(by: actor) {
+                if actor.inMemory?.replyIfDuplicate(request) == true { return }
+                return replyToRead(request, with: .success(.output(violation.document)))
+            }
+        } catch let error as ActorError where error.is(.actorNotFound) {
+            // The tombstone may have the response to an earlier copy of the request.
+        }
+        try perform(request, partition)
     }
 
     /// Rejects a request under overload. Stored calls are exempt, because later calls would overtake them.

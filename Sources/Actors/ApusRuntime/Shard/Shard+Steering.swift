@@ -11,7 +11,9 @@ extension Shard {
         let address = request.request.target
         try DiskAdmission(shard: self).check(request, to: kind(address))
         // `handle` has already queued the request if the actor is being unloaded.
-        if let actor = partition.actors[address] { return steer(actor, steering, request) }
+        if let actor = partition.actors[address] {
+            return steer(actor, steering, request, try steering.condition.violation(by: .live(actor)))
+        }
         let kind = try kind(address)
         let found = try store.actor(at: address, in: request.partition)
         guard let stored = found, !stored.isTombstone else {
@@ -25,22 +27,25 @@ extension Shard {
             partition.actors.add(created: actor, replacing: tombstone)
             return ManagementCommand(steering, request, for: actor).perform()
         }
-        if try needsCode(steering.command, stored, kind) {
-            return steer(try partition.actors.activate(stored), steering, request)
+        let violation = try steering.condition.violation(by: .stored(stored, partition))
+        if violation == nil, try needsCode(steering.command, stored, kind) {
+            return steer(try partition.actors.activate(stored), steering, request, nil)
         }
         // Load the actor without its user code. It is woken after the command if it has work.
         let hold = steering.parking(at: partition.now(reading))
         ManagementCommand(steering, request, for: try partition.actors.activate(stored, holding: hold))
-            .perform()
+            .perform(unless: violation)
     }
 
-    private func steer(_ actor: LiveActor, _ steering: Steering, _ request: ShardRequest) {
+    private func steer(
+        _ actor: LiveActor, _ steering: Steering, _ request: ShardRequest, _ violation: SteeringOutcome?
+    ) {
         // `onWake` may have destroyed the actor.
         guard !actor.lifecycle.isLeaving else { return actor.slot.queue.block(request) }
         if steering.command.abandonsSteps, actor.run.delaysCommand() {
             return actor.slot.queue.block(request)
         }
-        ManagementCommand(steering, request, for: actor).perform()
+        ManagementCommand(steering, request, for: actor).perform(unless: violation)
     }
 
     /// Whether a command must wake the actor: to find the steps that a crash interrupted, for `onCancel`, or

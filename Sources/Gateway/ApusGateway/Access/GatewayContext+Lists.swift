@@ -26,13 +26,15 @@ extension GatewayContext {
     /// and each actor uses `identity` to detect duplicates.
     /// - Returns: The page as JSON, with the result for each actor.
     func applyCommand(
-        _ steering: Steering, toAllOf page: ActorPage, as identity: RequestIdentity?,
+        _ steering: Steering, toAllOf page: ActorPage, matching filter: ActorFilter,
+        as identity: RequestIdentity?,
         authenticatedBy credentials: ClientAuth,
         from address: String
     ) async -> Payload {
         var results = page
-        for (index, (actor, _)) in page.actors.enumerated() {
-            let request = ActorRequest(target: actor, operation: .steer(steering), identity: identity)
+        for (index, (actor, description)) in page.actors.enumerated() {
+            let limited = steering.limited(to: filter, run: description["run"]?["id"]?.string)
+            let request = ActorRequest(target: actor, operation: .steer(limited), identity: identity)
             let reply: Result<ActorReply, ActorError> = await withUnsafeContinuation { continuation in
                 do throws(ActorError) {
                     _ = try submit(

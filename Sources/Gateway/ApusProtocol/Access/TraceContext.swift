@@ -95,7 +95,7 @@ public struct TraceContext: Hashable, Sendable {
 }
 
 extension UInt64 {
-    func hexadecimal(digits: Int) -> String {
+    package func hexadecimal(digits: Int) -> String {
         let text = String(self, radix: 16)
         return String(repeating: "0", count: Swift.max(0, digits - text.utf8.count)) + text
     }

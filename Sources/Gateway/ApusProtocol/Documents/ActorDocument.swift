@@ -26,6 +26,8 @@ package struct RunDocument: WireDocument {
     package var status: String = ""
     package var since: Instant = .zero
     package var startedAt: Instant = .zero
+    /// Distinguishes the run from earlier and later runs at the same address.
+    package var id: String?
     /// The reason why the run is blocked, if it is.
     package var reason: String?
     package var waitingFor: String?

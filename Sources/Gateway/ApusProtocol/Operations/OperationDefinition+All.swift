@@ -5,7 +5,7 @@ extension OperationDefinition {
     /// The operations that travel as reserved actions. The others have their own frames.
     package static let reserved: [OperationDefinition] =
         [
-            awaitRun, readStream, ReadPreviousHistory.definition, ReadSavedRun.definition,
+            awaitRun, readStream, delete, ReadPreviousHistory.definition, ReadSavedRun.definition,
             ListFirings.definition, ListQueues.definition, ListMessages.definition, ListStreams.definition,
         ] + Steering.definitions + DatabaseRequest.definitions + ConnectionRequest.definitions
 
@@ -78,6 +78,7 @@ extension ActorRequest.Operation {
         case .describe: .describe
         case .history: .history
         case .destroy: .destroy
+        case .delete: .delete
         case .action: .action
         case .send, .request: .send
         case .http: .request
@@ -98,6 +99,7 @@ extension ActorRequest.Operation {
         case .action(_, let input), .send(_, let input, _), .request(_, let input, _, _),
             .readStream(let input):
             input
+        case .delete(let condition): .object(condition.members + ["includeKept": !condition.skipsKept])
         case .read(let read): Payload(encoding: read)
         case .steer(let command): command.document
         case .database(let request): request.document

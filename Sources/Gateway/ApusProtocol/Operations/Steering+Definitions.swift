@@ -88,6 +88,7 @@ extension Steering {
                 $0.strings.flatMap { $0.allSatisfy(ActorFilter.statusNames.contains) ? Set($0) : nil }
             }
             steering.ifStatus = statuses?.sorted() ?? []
+            steering.condition = try CommandCondition(arguments)
             return .steer(steering)
         }
     }

@@ -34,6 +34,27 @@ struct ActorSelection: ParsableArguments {
         }
     }
 
+    /// An actor and its run, as they were when they were selected.
+    struct Target: Sendable {
+        var address: ActorAddress
+        var run: String?
+        var status: String?
+    }
+
+    /// Lists all selected actors before a command changes any, so that it cannot reach actors created later.
+    func targets(at node: NodeConnection, usual: [String]) async throws -> [Target] {
+        if let address = try only {
+            let run = try node.decode(ActorDocument.self, from: await node.perform(.describe, on: address))
+                .run
+            return [Target(address: address, run: run?.id, status: run?.status)]
+        }
+        var targets: [Target] = []
+        try await forEach(at: node, usual: usual) {
+            targets.append(Target(address: $0, run: $1?.id, status: $1?.status))
+        }
+        return targets
+    }
+
     /// Calls `body` for each matching actor. `usual` lists the statuses to select if the filter has none.
     func forEach(
         at node: NodeConnection, usual: [String], _ body: (ActorAddress, RunDocument?) async throws -> Void

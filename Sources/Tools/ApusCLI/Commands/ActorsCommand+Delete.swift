@@ -2,7 +2,6 @@ import ApusBase
 import ApusProtocol
 import ArgumentParser
 import Foundation
-import NIOHTTP1
 
 extension ActorsCommand {
     struct Delete: AsyncParsableCommand {
@@ -23,26 +22,35 @@ extension ActorsCommand {
         @Flag(help: "Delete the actors instead of previewing the deletion.")
         var yes = false
 
+        @Option(
+            help: ArgumentHelp(
+                "Save the previewed actors to this file. With --yes, delete only the actors in the file.",
+                valueName: "file"),
+            completion: .file())
+        var plan: String?
+
         func run() async throws {
             var report = DeletionReport(isPreview: !yes, isJSON: common.json)
             try await common.perform { node in
                 let deletion = ActorDeletion(
-                    node: node, statuses: try actors.selection.filter.statuses, includesKept: includeKept,
+                    node: node, filter: try actors.selection.filter, includesKept: includeKept,
                     isPreview: !yes)
-                if let address = try actors.only {
-                    return try report.add(await deletion.delete(address, listedAs: nil), of: address)
+                var targets = try await actors.targets(at: node, usual: [])
+                if let plan, yes {
+                    let (planned, matching) = (try DeletionPlan.read(plan), Set(targets.map(\.address)))
+                    for target in planned where !matching.contains(target.address) {
+                        report.add(.changed, of: target)
+                    }
+                    targets = planned.filter { matching.contains($0.address) }
                 }
-                var batch: [(ActorAddress, String?)] = []
-                try await actors.forEach(at: node, usual: []) { address, run in
-                    batch.append((address, run?.status))
-                    guard batch.count == ActorDeletion.batchSize else { return }
-                    try await deletion.delete(exchange(&batch, with: []), &report)
+                for start in stride(from: 0, to: targets.count, by: ActorDeletion.batchSize) {
+                    try await deletion.delete(targets[start...].prefix(ActorDeletion.batchSize), &report)
                 }
-                try await deletion.delete(batch, &report)
+                if let plan, !yes { try DeletionPlan.write(report.deleted, to: plan) }
             }
             report.printSummary()
-            let isOnlyActorKept = try yes && actors.only != nil && report.kept > 0
-            if report.rejected > 0 || isOnlyActorKept { throw ExitCode(1) }
+            let isOnlyActorSkipped = try yes && actors.only != nil && report.deleted.isEmpty
+            if report.rejected > 0 || isOnlyActorSkipped { throw ExitCode(1) }
         }
     }
 
@@ -72,7 +80,7 @@ private struct ActorDeletion: Sendable {
     enum Outcome: Sendable {
         case deleted(status: String)
         case kept
-        /// The actor was deleted by someone else, or its status has changed since it was listed.
+        /// The actor was deleted by someone else, or has changed since it was listed.
         case changed
         case rejected(String)
     }
@@ -81,43 +89,52 @@ private struct ActorDeletion: Sendable {
     static let batchSize = 16
 
     let node: NodeConnection
-    /// The statuses that the filter names.
-    let statuses: Set<String>
+    let filter: ActorFilter
     let includesKept: Bool
     let isPreview: Bool
 
-    /// Deletes one actor. `status` is its run status when it was listed, or `nil` if it was named directly.
-    func delete(_ address: ActorAddress, listedAs status: String?) async throws(OperatorFailure) -> Outcome {
-        let actor: ActorDocument = try node.decode(
-            from: await node.sendWithRetries(.GET, address.requestPath))
-        if actor.kept == true, !includesKept { return .kept }
-        // An operator may have recovered or restarted the run in the meantime.
-        if let status, ["completed", "failed", "cancelled"].contains(status), status != actor.run?.status {
-            return .changed
+    private func delete(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
+        guard !isPreview else { return try await check(target) }
+        let condition = CommandCondition(run: target.run, filter: filter, skipsKept: !includesKept)
+        do throws(OperatorFailure) {
+            let json = try await node.perform(.delete(condition), on: target.address, key: UUID().uuidString)
+            let outcome: SteeringOutcome = try node.decode(from: json)
+            return outcome.changed
+                ? .deleted(status: target.status ?? "unknown") : outcome == .kept ? .kept : .changed
+        } catch .refused(let error)
+            where [.upgradePending, .methodNotAllowed, .routeNotFound].contains(error.typedCode)
+        {
+            // Below format version 4, the condition can be checked only in a separate request.
+            let outcome = try await check(target)
+            if case .deleted = outcome {
+                _ = try await node.perform(.destroy, on: target.address, key: UUID().uuidString)
+            }
+            return outcome
         }
-        guard
-            statuses.isEmpty || ActorFilter.statuses(equivalentTo: statuses).contains(actor.run?.status ?? "")
-        else { return .changed }
-        if !isPreview {
-            _ = try await node.sendWithRetries(.DELETE, address.requestPath, key: UUID().uuidString)
-        }
-        return .deleted(status: actor.run?.status ?? "unknown")
     }
 
-    func delete(_ batch: [(ActorAddress, String?)], _ report: inout DeletionReport) async throws {
-        let tasks = batch.map { address, status in
+    /// Predicts the outcome from the actor's description.
+    private func check(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
+        let actor: ActorDocument = try node.decode(from: await node.perform(.describe, on: target.address))
+        if actor.kept == true, !includesKept { return .kept }
+        let (status, listed) = (actor.run?.status ?? "unknown", target.status ?? "unknown")
+        let isSame =
+            actor.run?.id == target.run && ActorFilter.statuses(equivalentTo: [listed]).contains(status)
+        return isSame ? .deleted(status: status) : .changed
+    }
+
+    func delete(_ batch: ArraySlice<ActorSelection.Target>, _ report: inout DeletionReport) async throws {
+        let tasks = batch.map { target in
             Task { () throws -> Outcome in
-                do { return try await delete(address, listedAs: status) } catch OperatorFailure.refused(
-                    let error)
-                {
+                do { return try await delete(target) } catch OperatorFailure.refused(let error) {
                     return error.is(.actorNotFound) ? .changed : .rejected(error.message)
                 }
             }
         }
         // Report the results of all deletions before throwing the first error.
         var failure: (any Error)?
-        for ((address, _), task) in zip(batch, tasks) {
-            do { try report.add(await task.value, of: address) } catch { failure = failure ?? error }
+        for (target, task) in zip(batch, tasks) {
+            do { try report.add(await task.value, of: target) } catch { failure = failure ?? error }
         }
         if let failure { throw failure }
     }
@@ -132,19 +149,20 @@ private struct DeletionReport {
     let isJSON: Bool
     private var deletedByStatus: [String: Int] = [:]
     private var count = 0
-    private(set) var kept = 0
+    private(set) var deleted: [ActorSelection.Target] = []
     private(set) var rejected = 0
 
     init(isPreview: Bool, isJSON: Bool) { (self.isPreview, self.isJSON) = (isPreview, isJSON) }
 
-    mutating func add(_ outcome: ActorDeletion.Outcome, of address: ActorAddress) throws {
+    mutating func add(_ outcome: ActorDeletion.Outcome, of target: ActorSelection.Target) {
+        let address = target.address
         let detail: String
         switch outcome {
         case .deleted(let status):
+            deleted.append(target)
             deletedByStatus[status, default: 0] += 1
             detail = isPreview ? "would be deleted (\(status))" : "deleted"
         case .kept:
-            kept += 1
             detail = "skipped: the actor is kept; pass --include-kept to delete it"
         case .changed: detail = "skipped: the actor has changed since it was listed"
         case .rejected(let message):

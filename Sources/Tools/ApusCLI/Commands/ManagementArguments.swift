@@ -18,9 +18,13 @@ struct ManagementArguments: ParsableArguments {
     }
 
     /// Sends the command to each selected actor in turn, and prints the results.
-    func steer(_ command: Steering.Command, _ common: CommonOptions) async throws {
-        let steering = Steering(command, by: Self.person(by))
+    /// - Parameter previewed: The only runs that the command may change.
+    func steer(
+        _ command: Steering.Command, _ common: CommonOptions, previewed: [ActorSelection.Target]? = nil
+    ) async throws {
+        var steering = Steering(command, by: Self.person(by))
         if let address = try actors.only {
+            steering.condition.run = previewed?.first?.run
             return try await common.perform { node in
                 let document = try await node.steer(address, steering)
                 let outcome: SteeringOutcome = try node.decode(from: document)
@@ -28,27 +32,43 @@ struct ManagementArguments: ParsableArguments {
                 Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
             }
         }
-        var counts = (changed: 0, same: 0, refused: 0)
-        let limited = steering.limited(to: try actors.selection.filter.statuses)
+        var counts = (changed: 0, same: 0, skipped: 0, refused: 0)
+        let filter = try actors.selection.filter
         try await common.perform { node in
-            try await actors.forEach(at: node, usual: steering.usualStatuses) { actor, _ in
-                try await steer(actor, limited, node, common, &counts)
+            let targets =
+                if let previewed { previewed } else {
+                    try await actors.targets(at: node, usual: steering.usualStatuses)
+                }
+            for target in targets {
+                try await steer(
+                    target.address, steering.limited(to: filter, run: target.run), node, common, &counts)
             }
         }
-        let summary = "\(counts.changed) changed, \(counts.same) unchanged, \(counts.refused) rejected"
+        let summary =
+            "\(counts.changed) changed, \(counts.same) unchanged, \(counts.refused) rejected"
+            + (counts.skipped > 0 ? ", \(counts.skipped) skipped" : "")
         if common.json { Console.printError(summary) } else { Console.print(summary) }
         if counts.refused > 0 { throw ExitCode(1) }
     }
 
     private func steer(
         _ address: ActorAddress, _ steering: Steering, _ node: NodeConnection, _ common: CommonOptions,
-        _ counts: inout (changed: Int, same: Int, refused: Int)
+        _ counts: inout (changed: Int, same: Int, skipped: Int, refused: Int)
     ) async throws {
         let resultText: String
         do throws(OperatorFailure) {
             let outcome: SteeringOutcome = try node.decode(from: await node.steer(address, steering))
-            if outcome.changed { counts.changed += 1 } else { counts.same += 1 }
+            if outcome.changed {
+                counts.changed += 1
+            } else if outcome.isSkipped {
+                counts.skipped += 1
+            } else {
+                counts.same += 1
+            }
             resultText = outcome.detail
+        } catch .refused(let error) where error.is(.actorNotFound) {
+            counts.skipped += 1
+            resultText = "skipped: the actor no longer exists"
         } catch {
             guard case .refused = error else { throw error }
             counts.refused += 1

@@ -33,12 +33,17 @@ extension RunsCommand {
         }
 
         func run() async throws {
+            var targets: [ActorSelection.Target] = []
+            try await common.perform { node in
+                targets = try await target.actors.targets(
+                    at: node, usual: Steering(.rewind(step: to)).usualStatuses)
+            }
             if !yes || preview {
-                try await target.steer(.rewind(step: to, isPreview: true), common)
+                try await target.steer(.rewind(step: to, isPreview: true), common, previewed: targets)
             }
             guard !preview else { return }
             if !yes { try Self.confirmRewind() }
-            try await target.steer(.rewind(step: to), common)
+            try await target.steer(.rewind(step: to), common, previewed: targets)
         }
 
         private static func confirmRewind() throws {

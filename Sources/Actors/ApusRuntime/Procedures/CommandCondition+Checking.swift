@@ -1,0 +1,68 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import ApusWorkflowCore
+
+extension CommandCondition {
+    /// Returns the outcome of a command that must be skipped, or `nil` if the actor meets the condition.
+    ///
+    /// Call it in the shard job that applies the command, before that job wakes the actor. A request that has to
+    /// wait starts again from routing, and is therefore checked again.
+    func violation(by actor: DescribedActor) throws -> SteeringOutcome? {
+        if skipsKept, try actor.isKept() { return .kept }
+        if let run, try run != actor.run()?.identifier(of: actor.id) {
+            return .skipped("the run was restarted or the actor was replaced")
+        }
+        guard let filter else { return nil }
+        let shard = actor.partition.shard
+        var search = ActorSearch(filter)
+        search.now = actor.partition.now(shard.reading).rawValue
+        var compiled = try CompiledSearch(search, shard.kinds.mapValues(\.attributeSchema))
+        var entry = try actor.indexEntry()
+        let (test, status) = (compiled.filter(for: actor.address.kind.name), entry.run.status)
+        if test?.matches(entry) == true { return nil }
+        // A step that keeps failing alternates between these two statuses.
+        if status == RunStatus.running.name, entry.run.error != nil {
+            entry.run.status = RunStatus.retrying.name
+            if test?.matches(entry) == true { return nil }
+        }
+        let hasOtherStatus = test?.includes(status: status) == false
+        return .skipped(
+            hasOtherStatus ? "the run is now \(status)" : "the actor no longer matches the filter")
+    }
+}
+
+extension DescribedActor {
+    /// The current properties of the actor, as a search sees them.
+    fileprivate func indexEntry() throws -> IndexEntry {
+        switch self {
+        case .live(let actor):
+            if actor.lifecycle.isActive, !actor.isParked { actor.run.describe() }
+            return IndexEntry(
+                id: id, address: address, createdAt: actor.createdAt,
+                run: RunFacts(actor.run.record, parking: actor.parking),
+                attributes: actor.parts.attributes.record)
+        case .stored(let actor, let partition):
+            let attributes = try store.attributeItem(of: id, in: partition.id)
+            guard var entry = IndexEntry(actor, attributes: attributes) else {
+                throw ActorError.internalError
+            }
+            if let run = try run() {
+                entry.run = RunFacts(run, parking: run.parking ?? partition.actors.problem(of: id))
+            }
+            return entry
+        }
+    }
+}
+
+extension RunRecord {
+    /// The `run.id` of a description. It survives hibernation, failover and rewinds.
+    func identifier(of actor: ActorID) -> String {
+        var writer = ByteWriter(capacity: 32)
+        for number in [lineage.origin ?? actor.rawValue, startedAt, lineage.restarts] {
+            writer.varint(number)
+        }
+        return XXH64.hash(writer.bytes).hexadecimal(digits: 16)
+    }
+}

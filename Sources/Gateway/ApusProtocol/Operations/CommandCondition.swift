@@ -1,0 +1,62 @@
+import ApusBase
+
+/// The requirements under which a command may change an actor. The owner checks them in the turn that applies
+/// the command, because the actor can change after an operator has selected it.
+package struct CommandCondition: Hashable, Sendable {
+    /// The `run.id` of the selected actor. A restart and a new actor with the same key have other IDs.
+    package var run: String?
+    /// The filter that selected the actor.
+    package var filter: ActorFilter?
+    /// Whether to skip an actor that is exempt from retention.
+    package var skipsKept: Bool = false
+
+    package init(run: String? = nil, filter: ActorFilter? = nil, skipsKept: Bool = false) {
+        (self.run, self.filter, self.skipsKept) = (run, filter, skipsKept)
+        self.filter?.fields = []
+        if self.filter == ActorFilter() { self.filter = nil }
+    }
+
+    init(_ arguments: OperationArguments, skipsKept: Bool = false) throws {
+        let run = try arguments.value("ifRun", "the ID of a run") { $0.string?.nonEmpty }
+        let query = try arguments.string("ifMatch")
+        self.init(
+            run: run, filter: try query.map { try ActorSearch(query: $0[...]).filter }, skipsKept: skipsKept)
+        guard query == nil || filter != nil else {
+            throw ActorError.validation("ifMatch must be a filter such as status=failed", field: "ifMatch")
+        }
+        // An ignored condition would change an actor that the caller meant to protect.
+        let known = ["ifRun", "ifMatch", "ifStatus"]
+        if let name = try arguments.members().keys.filter({ $0.hasPrefix("if") && !known.contains($0) }).min()
+        {
+            throw ActorError.validation(
+                "unknown condition \"\(name.prefix(40))\"; expected ifRun or ifMatch", field: "body")
+        }
+    }
+
+    var members: JSONMembers { ["ifRun": run, "ifMatch": filter.map { ActorSearch($0).query }] }
+}
+
+extension OperationDefinition {
+    package static let delete: OperationDefinition = .init(
+        "delete", "POST /delete", "Delete the actor unless it is kept or has changed",
+        example: #"{"ifMatch":"failing=false","includeKept":false}"#, scope: .operate, activation: .wakes,
+        repetition: .needsIdentity, reply: .verbatim, label: "destroy", since: .v4
+    ) {
+        guard try $0.members()["ifStatus"] == nil else {
+            throw ActorError.validation(
+                "use ifMatch, such as status=failed, instead of ifStatus", field: "ifStatus")
+        }
+        return .delete(try CommandCondition($0, skipsKept: $0.flag("includeKept") != true))
+    }
+}
+
+extension SteeringOutcome {
+    package static let kept: SteeringOutcome = .skipped("the actor is kept")
+
+    package static func skipped(_ reason: String) -> Self {
+        Self(changed: false, detail: "skipped: " + reason)
+    }
+
+    /// Whether the command was not applied because the actor did not meet its conditions.
+    public var isSkipped: Bool { !changed && detail.hasPrefix("skipped: ") }
+}
