@@ -138,6 +138,19 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// Ends the exemption that ``keep()`` has set.
     public mutating func unkeep() { effects.isKept = false }
 
+    /// Records a person's decision in the node's audit log when the turn commits.
+    ///
+    /// ```swift
+    /// turn.audit("approve refund \(refund.id)")
+    /// ```
+    /// - Parameters:
+    ///   - decision: The decision. The log keeps its first 512 bytes.
+    ///   - person: The person who decided. The default is the name of the turn's ``caller``.
+    public mutating func audit(_ decision: String, by person: String? = nil) {
+        effects.decisions.append(
+            (decision.prefix(bytes: 512), (person ?? caller?.name ?? "").prefix(bytes: 512)))
+    }
+
     /// Makes the turn fail with `actor.run_ended` if it sends to the actor's own queues after the run has
     /// ended.
     package mutating func requireRun() { effects.needsRun = true }
@@ -196,6 +209,7 @@ package struct TurnEffects: Sendable {
     /// The encoded `AttributeRecord` of the new state, if the kind has search attributes.
     package var attributes: [UInt8]?
     package var broadcasts: [(event: String, payload: [UInt8])] = []
+    package var decisions: [(text: String, person: String)] = []
     package var messages: [OutgoingMessage] = []
     package var posts: [OutgoingPost] = []
     package var schedules: [ScheduleChange] = []
@@ -212,6 +226,6 @@ package struct TurnEffects: Sendable {
 
     package var isEmpty: Bool {
         state == nil && broadcasts.isEmpty && messages.isEmpty && posts.isEmpty && schedules.isEmpty
-            && streams.isEmpty && connections.isEmpty && !destroys && isKept == nil
+            && streams.isEmpty && connections.isEmpty && !destroys && isKept == nil && decisions.isEmpty
     }
 }

@@ -82,7 +82,7 @@ package final class MemberNode: Sendable {
     ) async throws -> MemberNode {
         let kinds = try RegistryReader.kinds(of: registry)
         for diagnostic in NearMisses.all(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
-        let configuration = try await configuration.servingTools(of: kinds, in: registry)
+        let configuration = try await configuration.auditing(logger).servingTools(of: kinds, in: registry)
         let directory = try MemberDirectory.open(configuration.dataDirectory)
         let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)
         func profile(_ port: Int) -> NodeProfile {

@@ -53,11 +53,19 @@ extension NodeConfiguration {
         return configuration
     }
 
-    /// The gateway settings, plus the API documents, audit log, webhooks, allowed hosts and `authorize`
+    /// Gives the gateway and the actors one audit log.
+    func auditing(_ logger: Logger) -> Self {
+        var configuration = self
+        let trail = AuditTrail(path: dataDirectory + "/audit.jsonl", logger: logger)
+        configuration.gateway.audit = trail
+        configuration.settings.audit = { trail.add(decision: $0, by: $1, about: $2) }
+        return configuration
+    }
+
+    /// The gateway settings, plus the API documents, webhooks, allowed hosts and `authorize`
     /// hooks.
     func clientGateway(_ kinds: [any ActorKindDefinition], _ logger: Logger) throws -> GatewayConfiguration {
         var gateway = gateway.withDescriptions(of: kinds)
-        gateway.audit = AuditTrail(path: dataDirectory + "/audit.jsonl", logger: logger)
         gateway.webhooks = try WebhookRoute.all(of: kinds, logger: logger)
         for name in [
             host, gateway.secure?.host, cluster?.advertisedClients?.host, cluster?.advertisedMesh?.host,
@@ -117,7 +125,7 @@ package final class Node: Sendable {
     ) async throws -> Node {
         let kinds = try RegistryReader.kinds(of: registry)
         for diagnostic in NearMisses.all(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
-        let configuration = try await configuration.servingTools(of: kinds, in: registry)
+        let configuration = try await configuration.auditing(logger).servingTools(of: kinds, in: registry)
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
         storage.polls = configuration.settings.polls
         storage.formatVersion = configuration.formatVersion

@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import ApusTracing
 
@@ -66,6 +67,8 @@ package struct HostSettings: Sendable {
     package var tracer = TraceSpan.installedTracer
     /// Receives the duration of each step attempt and each sampled commit, on the shard's thread.
     package var latencyObserver: LatencyMetric.Observer?
+    /// Receives the decisions that committed turns have recorded with `Turn.audit`.
+    package var audit: (@Sendable (_ decision: String, _ person: String, ActorAddress) -> Void)?
     /// The enforced invariants. Only tests change this.
     package var rules = HostRules.all
 

@@ -82,6 +82,7 @@ extension Turn where Definition: ChatAgent {
         publish(.changed, in: key.message)
         requireRun()
         signal(.callDecided(id: key.id))
+        audit("\(approval.approved ? "approve" : "deny") tool \(use.name) \(use.id)")
     }
 
     func toolUse(_ id: String) throws -> (key: CallKey, use: ToolUse) {

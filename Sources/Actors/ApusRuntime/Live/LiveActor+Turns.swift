@@ -59,6 +59,9 @@ extension LiveActor {
         let extra = extra + sending(turn.posts)
         let committed = { [self] in
             if !turn.broadcasts.isEmpty { partition.subscriptions.publish(turn.broadcasts, of: address) }
+            if !turn.decisions.isEmpty {
+                for (text, person) in turn.decisions { shard.settings.audit?(text, person, address) }
+            }
             if !turn.connections.isEmpty {
                 partition.connections.committed(turn.connections, of: address, id)
             }

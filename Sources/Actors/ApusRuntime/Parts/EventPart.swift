@@ -20,7 +20,7 @@ final class EventPart: ActorPart {
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
-        turn.broadcasts = effects.broadcasts
+        (turn.broadcasts, turn.decisions) = (effects.broadcasts, effects.decisions)
         for (event, payload) in effects.broadcasts {
             guard let count = host.kind.retainedEvents[event] else { continue }
             let kept = retained.add(event, payload, count: count)

@@ -9,6 +9,8 @@ import Logging
 struct RecordableTurn {
     var operations: [TurnOperation] = []
     var broadcasts: [(event: String, payload: [UInt8])] = []
+    /// Written to the audit log after the commit.
+    var decisions: [(text: String, person: String)] = []
     /// Messages to other actors. They are numbered when the turn is recorded.
     var posts: [OutgoingPost] = []
     /// Delivered to the connected clients after the commit.
@@ -30,6 +32,7 @@ struct RecordableTurn {
     func followed(by next: RecordableTurn) -> RecordableTurn {
         var both = self
         both.operations += next.operations
+        both.decisions += next.decisions
         both.broadcasts += next.broadcasts
         both.posts += next.posts
         both.connections += next.connections

@@ -55,6 +55,9 @@ struct Activation: ActorProcedure {
             guard let request else { return operations }
             return operations + parts.deduplication.remember(request, .reply(ReplyRecord.creation), actor)
         }
+        for (text, person) in created.decisions + woken.decisions {
+            actor.whenCommitted { shard.settings.audit?(text, person, address) }
+        }
         if !events.isEmpty { actor.whenCommitted { partition.subscriptions.publish(events, of: address) } }
     }
 

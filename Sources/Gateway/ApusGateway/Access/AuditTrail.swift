@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProtocol
 import Logging
 import Synchronization
@@ -8,7 +9,7 @@ import Glibc
 import Darwin
 #endif
 
-/// The audit log, which records each operator command as one line of JSON.
+/// The audit log, which records each operator command and each decision by a person as one line of JSON.
 ///
 /// A full file is rotated, and one previous file is kept. Any thread can add entries.
 package final class AuditTrail: Sendable {
@@ -24,6 +25,8 @@ package final class AuditTrail: Sendable {
         var actor: String?
         /// `nil` if the command succeeded.
         var error: ActorError?
+        /// The result if there is no error.
+        var outcome: String = "done"
     }
 
     private let path: String
@@ -41,6 +44,11 @@ package final class AuditTrail: Sendable {
         return UInt64(time.tv_sec) * 1_000_000 + UInt64(time.tv_nsec / 1_000)
     }
 
+    /// Records a decision that an actor has committed. The actor does not know the client's address.
+    package func add(decision: String, by person: String, about actor: ActorAddress) {
+        add(Entry(by: person, from: "", command: decision, actor: "\(actor)"))
+    }
+
     func add(_ entry: Entry) {
         if entry.error?.group == "access" {
             let now = Self.now * 1_000
@@ -49,7 +57,8 @@ package final class AuditTrail: Sendable {
         let document = AuditDocument {
             ($0.at, $0.by, $0.from) = (Self.now.instant, entry.by, entry.from)
             ($0.command, $0.actor) = (entry.command, entry.actor)
-            $0.result = entry.error.map { "\($0.group).\($0.code): \($0.message.prefix(300))" } ?? "done"
+            $0.result =
+                entry.error.map { "\($0.group).\($0.code): \($0.message.prefix(300))" } ?? entry.outcome
         }
         let line = Payload(encoding: document).bytes + [0x0A]
         size.withLock { size in

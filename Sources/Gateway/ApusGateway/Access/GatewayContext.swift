@@ -43,6 +43,12 @@ final class GatewayContext: Sendable {
                 if let rejection = webhook.rejection(of: request, from: caller) { throw rejection }
             }
             request.identify(caller)
+            if let name = caller.name, let decision = request.operation.decision {
+                configuration.audit?.add(
+                    .init(
+                        by: name, from: address(), command: decision, actor: "\(request.target)",
+                        outcome: "submitted"))
+            }
             if scope == .follow, !caller.scopes.contains(.read) {
                 return requests.submit(request) { reply($0.map(FollowerView.reply)) }
             }
@@ -58,6 +64,9 @@ final class GatewayContext: Sendable {
             by: try access.caller(credentials).name ?? "", from: address(),
             command: request.operation.definition.label,
             actor: "\(request.target)")
+        if case .steer(let steering) = request.operation, !access.policy.requiresTokens {
+            entry.by = steering.by.prefix(bytes: 512)
+        }
         do throws(ActorError) {
             request.identify(try access.admit(credentials, for: scope, at: request.target, verdict: verdict))
         } catch {
@@ -77,6 +86,11 @@ final class GatewayContext: Sendable {
             }
             var entry = asked
             if case .failure(let error) = result { entry.error = error }
+            if case .success(.output(let json)) = result, let outcome = SteeringOutcome(json),
+                outcome.isSkipped
+            {
+                entry.outcome = outcome.detail
+            }
             trail.add(entry)
             reply(result)
         }
@@ -145,6 +159,25 @@ extension ActorRequest {
         if case .steer(var steering) = operation, let name = caller.name {
             steering.by = name
             operation = .steer(steering)
+        }
+    }
+}
+
+extension ActorRequest.Operation {
+    /// The audit log's name for a message that approves or rejects something, and otherwise `nil`.
+    fileprivate var decision: String? {
+        switch self {
+        case .send(let queue, let body, _), .request(let queue, let body, _, _):
+            // These are the names for which the inspector shows its Approve and Reject buttons.
+            let names = ["approve", "approved", "approval", "approvals", "accept", "accepted"]
+            let verdicts = (body.members ?? [queue: body]).filter { name, value in
+                value.boolean != nil
+                    && names.contains(String(name.lowercased().trimmingPrefix("is").trimmingPrefix("_")))
+            }
+            return verdicts.min { $0.key < $1.key }?.value.boolean.map {
+                ($0 ? "approve " : "deny ") + queue.prefix(bytes: 256)
+            }
+        default: return nil
         }
     }
 }

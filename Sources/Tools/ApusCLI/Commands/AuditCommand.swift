@@ -3,13 +3,17 @@ import ArgumentParser
 
 struct AuditCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "audit", abstract: "Show recent operator commands on this node.",
-        discussion: "Each node records only the commands that it received.")
+        commandName: "audit", abstract: "Show recent operator commands and approvals.",
+        discussion:
+            "Each node records the commands that it received, and the decisions of the actors that it owned.")
 
     @OptionGroup var common: CommonOptions
 
     @Option(help: ArgumentHelp("The maximum number of entries to show.", valueName: "number"))
     var last = 50
+
+    @Flag(help: "Merge the logs of all running nodes. This requires the cluster scope.")
+    var allNodes: Bool = false
 
     func validate() throws {
         guard 1...1000 ~= last else { throw ValidationError("--last must be between 1 and 1000") }
@@ -17,22 +21,28 @@ struct AuditCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await common.perform { node in
-            let bytes = try await node.get("/audit?limit=\(last)")
-            if common.json { return Console.print(json: bytes) }
-            let page: AuditPage = try node.decode(from: bytes)
+            var entries: [AuditDocument] = []
+            for member in allNodes ? try await node.members() : [node] {
+                entries += try node.decode(AuditPage.self, from: await member.get("/audit?limit=\(last)"))
+                    .entries
+            }
+            let page = AuditPage(entries: entries.sorted { $0.at < $1.at }.suffix(last))
+            if common.json { return Console.print(json: Payload(encoding: page).bytes) }
             var table = TextTable([
                 ("TIME", .left), ("CALLER", .left), ("FROM", .left), ("COMMAND", .left), ("ACTOR", .left),
                 ("RESULT", .left),
             ])
             for entry in page.entries {
-                table.add([
-                    "\(Phrases.duration(.now - entry.at)) ago", entry.by.isEmpty ? "-" : entry.by, entry.from,
-                    entry.command, entry.actor ?? "-", entry.result,
-                ])
+                table.add(
+                    [
+                        "\(Phrases.duration(.now - entry.at)) ago", entry.by.isEmpty ? "-" : entry.by,
+                        entry.from,
+                        entry.command, entry.actor ?? "-", entry.result,
+                    ].map(Phrases.oneLine))
             }
             Console.print(table.isEmpty ? ["the audit log is empty"] : table.lines(.automatic))
         }
     }
 }
 
-private struct AuditPage: Decodable, Sendable { var entries: [AuditDocument] }
+private struct AuditPage: Codable, Sendable { var entries: [AuditDocument] }
