@@ -12,6 +12,7 @@ enum Features {
         StreamedCalls.self,
         CodeChanges.self,
         Traces.self,
+        ConcurrentCommands.self,
         Recoveries.self,
         ActionLimits.self, RunLimits.self,
     ]

@@ -141,7 +141,15 @@ struct Chats: Feature {
         guard let waiting else { return }
         let uses = try await transcript(world).flatMap(\.toolUses).filter { $0.state == .awaitingApproval }
         try verify(uses.count == 1, "the running answer has one call that awaits approval", "\(uses)")
+        let mayCrash = world.crashDelay != nil
         try await post("actions/approve", try jsonText(Approval(id: uses[0].id, approved: isApproved)), world)
+        let decision = "\(isApproved ? "approve" : "deny") tool \(uses[0].name) \(uses[0].id)"
+        var entries: [JSONValue] = []
+        for _ in world.deployment.ports {
+            entries += try await world.get("/audit").body["entries"]?.array ?? []
+        }
+        let isAudited = entries.contains { $0["command"]?.string == decision && $0["by"] == "operator" }
+        try verify(isAudited || mayCrash, "the audit log has the decision and its caller", decision)
         finish(waiting, runsTool: isApproved)
     }
 

@@ -1,0 +1,38 @@
+import ApusProtocol
+import NIOHTTP1
+
+/// A conditional deletion that races with another operator's command. Exactly one of them takes effect.
+struct ConcurrentCommands: Feature {
+    enum Operation: Codable { case keep, restart, park }
+
+    static var targets: [String] { [ActorKeys.deployment] }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+    static func randomOperation(_ dice: inout Dice) -> Operation { dice.pick([.keep, .restart, .park]) }
+
+    func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let (world, path) = (actor.world, "/v2/actors/ticket/contested")
+        _ = try await world.send(.PUT, path)
+        try await actor.deployment.settle()
+        let run = try await world.get(path).body["run"]?["id"]?.string
+        let condition = Payload.object(["ifRun": run, "ifMatch": "status=completed"]).text
+        // The winner varies, so these requests bypass the comparison with the reference run.
+        let ports = actor.deployment.ports
+        async let deletion = Self.post("delete", condition, port: ports[0])
+        let other = try await Self.post("\(operation)", "", port: ports[ports.count - 1])
+        let (deleted, exists) = (try await deletion, try await world.get(path).isSuccess)
+        try verify(
+            deleted.changed != other.changed && exists == other.changed,
+            "a deletion never overtakes an acknowledged command", "\(deleted) and \(other)")
+        _ = try await Self.post("delete", #"{"includeKept":true}"#, port: ports[0])
+    }
+
+    private static func post(_ command: String, _ body: String, port: Int) async throws -> Response {
+        let (wire, key) = (WireExchange(port: port), "Idempotency-Key: \(UInt64.random(in: 0...UInt64.max))")
+        for _ in 0..<500 {
+            let reply = try await wire.send("POST ticket/contested/" + command, body, headers: [key])
+            if reply.status != 503 { return Response(status: reply.status, body: try JSONValue(reply.body)) }
+            try await Task.sleep(for: .milliseconds(20))
+        }
+        throw Violation("the deployment is available", command)
+    }
+}
