@@ -7,8 +7,8 @@ import ApusWorkflowCore
 extension CommandCondition {
     /// Returns the outcome of a command that must be skipped, or `nil` if the actor meets the condition.
     ///
-    /// Call it in the shard job that applies the command, before that job wakes the actor. A request that has to
-    /// wait starts again from routing, and is therefore checked again.
+    /// Call it in the shard job that applies the command, before that job wakes the actor. A request that
+    /// has to wait starts again from routing, and is therefore checked again.
     func violation(by actor: DescribedActor) throws -> SteeringOutcome? {
         if skipsKept, try actor.isKept() { return .kept }
         if let run, try run != actor.run()?.identifier(of: actor.id) {

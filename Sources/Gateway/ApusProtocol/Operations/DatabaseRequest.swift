@@ -38,7 +38,7 @@ package struct DatabaseRequest: Hashable, Sendable {
     }
 
     package var definition: OperationDefinition {
-        // The actor rejects writes in a query that does not declare them. An ambiguous query counts as a write.
+        // The actor rejects writes in a query that does not declare them. Invalid JSON counts as a write.
         let writes = { (try? document.allMembers()).map { $0["write"].map { $0.boolean != false } ?? false } }
         if command == .query, writes() != false { return Self.write }
         return .named(action: "apus:database:" + command.rawValue) ?? Self.write

@@ -49,8 +49,8 @@ package final class OperationDefinition: Sendable, Hashable {
     package let needsCode: Bool
     /// The name in the audit log and in metrics.
     package let label: String
-    /// The format version from which every node knows the operation. Until then, the owner rejects it, because
-    /// an older node forwards it as an ordinary action without checking its scope.
+    /// The format version from which every node knows the operation. Until then, the owner rejects it,
+    /// because an older node forwards it as an ordinary action without checking its scope.
     package let since: FormatVersion
     package let parse: Parser
 

@@ -187,6 +187,23 @@ test("everything that a filter names is paused at once, and the runs say who did
   await page.close()
 })
 
+test("a bulk command changes only the confirmed runs, and lists those that it skipped", async () => {
+  for (const name of ["bulk-1", "bulk-2"]) await ask(actor(`order/${name}`), "PUT")
+  const page = await open("#/?kind=order&q=bulk-")
+  await page.shows(/^2 actors$/m)
+  await page.evaluate(`[...document.querySelectorAll(".menu button")]
+    .find(button => button.textContent === "Cancel run…").click()`)
+  await page.shows("Cancel 2 runs")
+  await ask(actor("order/bulk-3"), "PUT")
+  await ask(`${actor("order/bulk-2")}/restart`, "POST")
+  await page.evaluate("document.querySelector('dialog button.grave').click()")
+  await page.shows("1 changed, 0 unchanged, 0 failed, 1 skipped")
+  await page.shows("order/bulk-2: skipped")
+  const orders = await Promise.all([1, 2, 3].map(number => ask(actor(`order/bulk-${number}`))))
+  assert.deepEqual(orders.map(({ run }) => run.status === "cancelled"), [true, false, false])
+  await page.close()
+})
+
 test("new rows do not move those that somebody looks at", async () => {
   const page = await open("#/cluster")
   await page.shows("This is a single node")
