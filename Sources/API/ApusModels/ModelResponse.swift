@@ -11,6 +11,9 @@ public struct ModelResponse: Hashable, Sendable, Codable {
         case contentFilter
         /// A reason that this version does not know.
         case other
+
+        /// Whether the model finished its message.
+        package var isNormal: Bool { self == .stop || self == .toolCalls }
     }
 
     /// The assistant message. Send it back unchanged in later requests.
@@ -30,15 +33,22 @@ public struct ModelResponse: Hashable, Sendable, Codable {
     /// Decodes the text of a response to a request that had an output schema.
     /// - Throws: ``ModelError``, which is retryable unless the model was cut short or refused.
     public func output<Value>(_ schema: TypedSchema<Value>) throws(ModelError) -> Value {
+        if let failure { throw failure }
         do { return try schema.decode(message.text) } catch {
-            switch finishReason {
-            case .length:
-                throw ModelError(.invalidRequest, "the output was cut short; raise outputTokensMax")
-            case .contentFilter:
-                throw ModelError(.invalidRequest, "the model refused: \(message.text.prefix(500))")
-            default:
-                throw ModelError(.invalidResponse, "the output is not a valid \(Value.self): \(error)")
-            }
+            throw ModelError(.invalidResponse, "\(Self.mismatchPrefix) \(Value.self): \(error)")
+        }
+    }
+
+    /// Begins the message of an error that the model can correct.
+    package static let mismatchPrefix: String = "the output is not a valid"
+
+    /// The error for a response that did not end normally.
+    package var failure: ModelError? {
+        switch finishReason {
+        case .stop, .toolCalls: nil
+        case .length: ModelError(.invalidRequest, "the output was cut short; raise outputTokensMax")
+        case .contentFilter: ModelError(.invalidRequest, "the model refused: \(message.text.prefix(500))")
+        case .other: ModelError(.invalidResponse, "the provider ended the response before it was complete")
         }
     }
 }
@@ -51,6 +61,8 @@ public struct TokenUsage: Hashable, Sendable, Codable {
     public var outputTokens: Int
     /// The part of ``inputTokens`` that was read from the provider's cache.
     public var cachedInputTokens: Int
+    /// The part of ``outputTokens`` that was reasoning, or `nil` if the provider reported none.
+    public var reasoningTokens: Int?
 
     /// Creates a value from token counts.
     public init(inputTokens: Int = 0, outputTokens: Int = 0, cachedInputTokens: Int = 0) {
@@ -67,7 +79,15 @@ public struct TokenUsage: Hashable, Sendable, Codable {
         TokenUsage(
             inputTokens: left.inputTokens + right.inputTokens,
             outputTokens: left.outputTokens + right.outputTokens,
-            cachedInputTokens: left.cachedInputTokens + right.cachedInputTokens)
+            cachedInputTokens: left.cachedInputTokens + right.cachedInputTokens
+        ).reasoning((left.reasoningTokens ?? 0) + (right.reasoningTokens ?? 0))
+    }
+
+    /// Returns these counts with a number of reasoning tokens.
+    package func reasoning(_ tokens: Int?) -> Self {
+        var usage = self
+        usage.reasoningTokens = tokens == 0 ? nil : tokens
+        return usage
     }
 
     /// Adds each token count of `right` to `left`.

@@ -1,5 +1,4 @@
 import Apus
-import ApusBase
 
 /// The JSON Schema of a `Codable` type, for tool arguments and typed output, with the matching decoder.
 ///
@@ -7,25 +6,52 @@ import ApusBase
 public struct TypedSchema<Value: Codable>: Sendable {
     /// The schema to send to the model.
     public let json: RawJSON
+    /// Explains which declaration is missing if the schema lacks fields; otherwise `nil`.
+    public let problem: String?
     private let isWrapped: Bool
 
     /// Derives the schema by running the type's `init(from:)`. Create a schema once and keep it.
     public init(_ type: Value.Type = Value.self) {
-        let shape = type == NoInput.self ? .object([], isWhole: true) : TypeProbe.shape(of: type)
-        if case .object = shape { isWrapped = false } else { isWrapped = true }
-        json = (isWrapped ? .object([.init(name: "value", shape: shape)], isWhole: true) : shape).modelSchema
+        let builder = SchemaBuilder()
+        let schema = builder.build(type).schema
+        isWrapped = schema["properties"] == nil
+        let definitions = RawJSON.object(builder.definitions.sorted { $0.key < $1.key }.map { ($0, $1) })
+        json = (isWrapped ? .objectSchema([("value", schema)], required: ["value"]) : schema).setting([
+            "$defs": builder.definitions.isEmpty ? nil : definitions
+        ])
+        problem = builder.incompleteTypes.first.map {
+            "cannot derive the schema of \($0), because decoding rejects sample values; conform it to "
+                + "SchemaDescribed and declare a valid schemaExample"
+        }
     }
 
     /// Decodes JSON that a model wrote, with or without a Markdown code fence around it.
     /// - Throws: ``SchemaMismatch``, whose description helps the model to correct itself.
     public func decode(_ text: String) throws(SchemaMismatch) -> Value {
-        guard var json = RawJSON(parsing: text) ?? RawJSON(parsing: Self.unfenced(text)) else {
+        let (value, whole) = try parse(text)
+        do { return try PayloadCoding.decode(Value.self, from: value.bytes) } catch {
+            throw json.violation(by: whole, root: json, isDecodable: false).map { SchemaMismatch($0) }
+                ?? SchemaMismatch(error, root: isWrapped ? ["value"] : [])
+        }
+    }
+
+    /// Rejects arguments that do not decode, or that contain anything that decoding ignores or misreads.
+    package func validate(_ text: String) throws(SchemaMismatch) {
+        _ = try decode(text)
+        if let violation = json.violation(by: try parse(text).whole, root: json, isDecodable: true) {
+            throw SchemaMismatch(violation)
+        }
+    }
+
+    /// Returns the JSON of the value, without and with its wrapper. A model may omit the wrapper.
+    private func parse(_ text: String) throws(SchemaMismatch) -> (value: RawJSON, whole: RawJSON) {
+        guard let parsed = RawJSON(parsing: text) ?? RawJSON(parsing: Self.unfenced(text)) else {
             throw SchemaMismatch("the text is not valid JSON")
         }
-        if isWrapped, json.isObject { json = json["value"] ?? .null }
-        do { return try PayloadCoding.decode(Value.self, from: json.bytes) } catch {
-            throw SchemaMismatch(error, root: isWrapped ? ["value"] : [])
-        }
+        guard !parsed.isAmbiguous else { throw .ambiguous }
+        guard isWrapped else { return (parsed, parsed) }
+        let hasWrapper = parsed.members.map { $0.isEmpty || $0.contains { $0.name == "value" } } ?? false
+        return hasWrapper ? (parsed["value"] ?? .null, parsed) : (parsed, ["value": parsed])
     }
 
     /// Decodes the arguments of a tool call.
@@ -46,6 +72,8 @@ public struct TypedSchema<Value: Codable>: Sendable {
 public struct SchemaMismatch: Error, Hashable, Sendable, CustomStringConvertible {
     public var description: String
 
+    package static let ambiguous: Self = SchemaMismatch("the JSON has a repeated member or invalid Unicode")
+
     /// Creates an error with the given message.
     public init(_ description: String) { self.description = description }
 
@@ -62,31 +90,6 @@ public struct SchemaMismatch: Error, Hashable, Sendable, CustomStringConvertible
         case .dataCorrupted(let context):
             self.init("\(name(context.codingPath)) is invalid: \(context.debugDescription)")
         default: self.init("\(error)")
-        }
-    }
-}
-
-extension TypeShape {
-    /// The JSON Schema to send to a model. Unlike the OpenAPI schema, it lists fields in declaration order,
-    /// which models follow, and forbids additional properties, as structured output requires.
-    fileprivate var modelSchema: RawJSON {
-        switch self {
-        case .unknown: return [:]
-        case .boolean: return ["type": "boolean"]
-        case .integer: return ["type": "integer"]
-        case .number: return ["type": "number"]
-        case .string: return ["type": "string"]
-        case .formatted(let format): return ["type": "string", "format": .string(format)]
-        case .literals(let texts): return ["type": "string", "enum": .array(texts.map(RawJSON.string))]
-        case .array(let element): return ["type": "array", "items": element.modelSchema]
-        case .map(let value): return ["type": "object", "additionalProperties": value.modelSchema]
-        case .optional(let wrapped): return ["anyOf": .array([wrapped.modelSchema, ["type": "null"]])]
-        case .object(let fields, let isWhole):
-            let required = fields.filter { !$0.isOptional }.map { RawJSON.string($0.name) }
-            return [
-                "type": "object", "properties": .object(fields.map { ($0.name, $0.shape.modelSchema) }),
-                "required": .array(required), "additionalProperties": .boolean(!isWhole),
-            ]
         }
     }
 }
