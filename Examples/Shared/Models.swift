@@ -8,9 +8,12 @@ public func configuredModel() -> (any ChatModel)? {
     guard let url = variables["CHAT_MODEL_URL"] else { return nil }
     let (name, key) = (variables["CHAT_MODEL"], variables["CHAT_MODEL_KEY"])
     if (variables["CHAT_MODEL_API"] ?? url).lowercased().contains("anthropic") {
-        return AnthropicModel(name ?? "claude-sonnet-4-5", baseURL: url, apiKey: key)
+        return AnthropicModel(name ?? "claude-sonnet-5-5", baseURL: url, apiKey: key)
     }
-    return OpenAIModel(name ?? "gpt-5", baseURL: url, apiKey: key)
+    if variables["CHAT_MODEL_API"].map({ $0.lowercased() == "responses" }) ?? url.contains("api.openai.com") {
+        return OpenAIResponsesModel(name ?? "gpt-5.5", baseURL: url, apiKey: key)
+    }
+    return OpenAIModel(name ?? "gpt-5.5", baseURL: url, apiKey: key)
 }
 
 /// A model that needs no provider. It calls `getWeather` for "weather in …", and otherwise the mock services.

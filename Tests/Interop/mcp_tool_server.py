@@ -1,7 +1,8 @@
 """Serves tools with the official MCP package, to test the Swift client.
 
 The program prints its port, and exits when its standard input is closed. `/mcp` speaks every revision.
-`/legacy` rejects revision 2026-07-28, as an older server does.
+`/legacy` rejects revision 2026-07-28, as an older server does. With the argument `stdio`, the program uses
+that transport instead.
 """
 
 import asyncio
@@ -57,6 +58,9 @@ def exit_with_parent() -> None:
 
 
 if __name__ == "__main__":
+    if sys.argv[1:] == ["stdio"]:
+        server.run()
+        sys.exit()
     listener = socket.create_server(("127.0.0.1", 0))
     print(listener.getsockname()[1], flush=True)
     threading.Thread(target=exit_with_parent, daemon=True).start()

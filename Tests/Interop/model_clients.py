@@ -54,6 +54,21 @@ def check_openai(url: str) -> None:
     )
 
 
+def check_responses(url: str) -> None:
+    client = openai.OpenAI(base_url=f"{url}/v1", api_key="key", max_retries=0)
+    tools: Any = [{"type": "function", "name": "get_weather", "parameters": SCHEMA, "strict": False}]
+    items: list[Any] = [PROMPT]
+    with client.responses.stream(model="scripted", input=items, tools=tools) as stream:
+        reasoning, call = stream.get_final_response().output
+    assert call.type == "function_call" and json.loads(call.arguments) == {"city": "Paris"}, call
+    result = {"type": "function_call_output", "call_id": call.call_id, "output": "sunny"}
+    items += [reasoning.to_dict(), call.to_dict(), result]
+    with client.responses.stream(model="scripted", input=items, tools=tools) as stream:
+        assert stream.get_final_response().output_text == "The result is: sunny"
+    whole = client.responses.create(model="scripted", input=items)
+    openai.types.responses.Response.model_validate(whole.to_dict())
+
+
 def check_anthropic(url: str) -> None:
     client = anthropic.Anthropic(base_url=url, api_key="key", max_retries=0)
     tools: Any = [{"name": "get_weather", "input_schema": SCHEMA}]
@@ -80,4 +95,5 @@ def check_anthropic(url: str) -> None:
 
 if __name__ == "__main__":
     check_openai(sys.argv[1])
+    check_responses(sys.argv[1])
     check_anthropic(sys.argv[1])

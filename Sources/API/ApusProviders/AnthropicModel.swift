@@ -3,7 +3,7 @@ import ApusModels
 /// A model behind the Anthropic messages API.
 ///
 /// ```swift
-/// let model = AnthropicModel("claude-sonnet-4-5")
+/// let model = AnthropicModel("claude-sonnet-5-5")
 /// ```
 public struct AnthropicModel: ProviderModel {
     /// The header that carries the API key.
@@ -22,6 +22,8 @@ public struct AnthropicModel: ProviderModel {
     public var apiVersion = "2023-06-01"
     /// The header that carries the API key.
     public var keyHeader = KeyHeader.apiKey
+    /// Whether each request asks the provider to cache its prompt.
+    public var cachesPrompts: Bool = true
     private let endpoint: ProviderEndpoint
 
     /// Creates a model. Without `baseURL`, the defaults come from `ANTHROPIC_BASE_URL` and
@@ -50,7 +52,7 @@ public struct AnthropicModel: ProviderModel {
         }
         let writer = AnthropicRequest(
             model: settings.name, defaultOutputTokensMax: defaultOutputTokensMax,
-            extraBody: settings.extraBody)
+            extraBody: settings.extraBody, cachesPrompts: cachesPrompts)
         return try await endpoint.respond(
             body: writer.body(of: request), headers: fields, settings: settings,
             decoder: AnthropicDecoder(), onDelta: onDelta)

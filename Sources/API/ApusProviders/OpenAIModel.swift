@@ -3,9 +3,10 @@ import ApusModels
 /// A model behind the OpenAI chat completions API, which Gemini, Ollama, vLLM and llama.cpp also serve.
 ///
 /// ```swift
-/// let hosted = OpenAIModel("gpt-5")
 /// let local = OpenAIModel("qwen3", baseURL: "http://localhost:11434/v1")
 /// ```
+///
+/// For OpenAI's own models, use ``OpenAIResponsesModel``.
 public struct OpenAIModel: ProviderModel {
     /// The request member that limits the length of a response.
     public enum OutputLimitName: String, Sendable {
@@ -19,6 +20,8 @@ public struct OpenAIModel: ProviderModel {
     public var settings: ProviderSettings
     /// Defaults to `max_completion_tokens` for OpenAI and Azure, and to `max_tokens` for other servers.
     public var outputLimitName: OutputLimitName
+    /// Whether to request strict mode for the schemas that allow it. Defaults to `true` for OpenAI and Azure.
+    public var usesStrictSchemas: Bool
     private let endpoint: ProviderEndpoint
 
     /// Creates a model. Without `baseURL`, the defaults come from `OPENAI_BASE_URL` and `OPENAI_API_KEY`.
@@ -33,6 +36,7 @@ public struct OpenAIModel: ProviderModel {
             base.hasSuffix("/chat/completions") ? base : (base.isEmpty ? "/v1" : base) + "/chat/completions"
         }
         let isOpenAI = endpoint.url.contains("api.openai.com/") || endpoint.url.contains(".azure.com/")
+        usesStrictSchemas = isOpenAI
         outputLimitName = isOpenAI ? .maxCompletionTokens : .maxTokens
     }
 
@@ -44,7 +48,8 @@ public struct OpenAIModel: ProviderModel {
         var fields: [String: String] = [:]
         fields["authorization"] = endpoint.apiKey.map { "Bearer \($0)" }
         let writer = OpenAIRequest(
-            model: settings.name, outputLimitName: outputLimitName.rawValue, extraBody: settings.extraBody)
+            model: settings.name, outputLimitName: outputLimitName.rawValue, extraBody: settings.extraBody,
+            isStrict: usesStrictSchemas)
         return try await endpoint.respond(
             body: writer.body(of: request), headers: fields, settings: settings,
             decoder: OpenAIDecoder(idPrefix: "call_\(request.messages.count)"), onDelta: onDelta)

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusHTTP
 import ApusModels
 
@@ -56,17 +57,26 @@ struct ProviderEndpoint: Sendable {
         call.sendsIdempotencyKey = false
         let stream = try await open(call)
         var decoder = decoder
-        var events = stream.events.makeAsyncIterator()
+        // Reading chunks instead of events makes comments and partial events count as progress.
+        var chunks = stream.body.makeAsyncIterator()
+        var parser = EventStreamParser(eventBytesMax: call.answerBytesMax)
         while !decoder.hasEnded {
-            let event: ServerSentEvent?
-            do { event = try await events.next(isolation: #isolation) } catch let error as HTTPCallError {
+            let chunk: [UInt8]?
+            do { chunk = try await chunks.next(isolation: #isolation) } catch let error as HTTPCallError {
                 // If the finish reason has arrived, only the usage is missing, so keep the response.
                 guard let response = try? decoder.response() else { throw Self.translated(error) }
                 return response
             } catch { throw Self.translated(error) }
-            guard let event else { break }
-            let deltas = try decoder.consume(event)
-            for delta in deltas.isEmpty ? [.keepAlive] : deltas { try await onDelta(delta) }
+            guard let chunk else { break }
+            guard let events = try? parser.parse(chunk) else {
+                throw ModelError(
+                    .invalidResponse, "an event exceeds \(call.answerBytesMax) bytes", retryAdvice: .never)
+            }
+            if events.isEmpty { try await onDelta(.keepAlive) }
+            for event in events where !decoder.hasEnded {
+                let deltas = try decoder.consume(event)
+                for delta in deltas.isEmpty ? [.keepAlive] : deltas { try await onDelta(delta) }
+            }
         }
         stream.discardRemainder()
         return try decoder.response()

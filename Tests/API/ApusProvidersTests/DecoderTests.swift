@@ -47,6 +47,25 @@ struct OpenAIDecoderTests {
         #expect(response.usage == expected)
     }
 
+    @Test("Content in parts, fragments of signed reasoning and separately counted tokens are kept")
+    func dialects() throws {
+        let deltas =
+            [
+                #"{"content":[{"type":"thinking","thinking":[{"text":"t"}]},{"type":"text","text":"1"}]}"#,
+                #"{"content":"44"}"#, #"{"content":[{"type":"future"}]}"#,
+            ]
+            + [#""text":"a""#, #""text":"b""#, #""signature":"s""#].map {
+                #"{"reasoning_details":[{"type":"reasoning.text",\#($0)}]}"#
+            }
+        let usage = #"{"usage":{"prompt_tokens":9,"completion_tokens":4,"total_tokens":113}}"#
+        let response = try decode(chunks(deltas) + [usage], with: OpenAIDecoder()).response
+        #expect(response.message.parts.prefix(2) == [.reasoning(Reasoning(text: "t")), .text("144")])
+        #expect("\(response.message)".contains("future"))
+        #expect(echoed(response).contains(#"[{"type":"reasoning.text","signature":"s","text":"ab"}]"#))
+        #expect(response.usage == TokenUsage(inputTokens: 9, outputTokens: 104).reasoning(100))
+        #expect(try calls(#"{"function":{"name":"f"}}"#, finish: "future").finishReason == .other)
+    }
+
     @Test("Interleaved calls are assembled by index")
     func interleaved() throws {
         let response = try calls(
@@ -151,6 +170,9 @@ struct AnthropicDecoderTests {
         let call = block(0, #"{"type":"tool_use","id":"t","name":"f","input":{}}"#)
         #expect(summary(try message([call], stop: "max_tokens")) == ["t f {} cut"])
         #expect(summary(try message([call], stop: "tool_use")) == ["t f {}"])
+        let withdrawal = [#"{"type":"content_block_stop","index":0,"incomplete":true}"#]
+        #expect(summary(try message([call, withdrawal], stop: "tool_use")) == ["t f {} cut"])
+        #expect(try message([call], stop: "future").finishReason == .other)
     }
 
     @Test("Stop reasons are mapped, including future ones")

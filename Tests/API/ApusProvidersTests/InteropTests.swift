@@ -12,16 +12,20 @@ struct InteropTests {
     func officialClients() async throws {
         try await withScriptedServer(comparesBytes: false) { server in
             try await PythonProgram("model_clients.py", server.url).finish()
-            #expect(server.requestCount == 7)
+            #expect(server.requestCount == 10)
         }
     }
 
-    @Test("The MCP client uses the tools of the official server, with and without a session")
+    @Test("The MCP client uses the tools of the official server, over HTTP and stdio")
     func mcpServer() async throws {
         let server = try PythonProgram("mcp_tool_server.py")
         let url = "http://127.0.0.1:\(try await server.readLine())"
-        for path in ["/mcp", "/legacy"] {
-            let client = MCPClient(url + path)
+        for client in [
+            MCPClient(url + "/mcp"), MCPClient(url + "/legacy"),
+            MCPClient(
+                command: PythonProgram.command("mcp_tool_server.py", ["stdio"]),
+                environment: ProcessInfo.processInfo.environment),
+        ] {
             let tools = try await client.listTools()
             try #require(tools.map(\.name) == ["weather.get", "refund"])
             #expect(tools.map(\.isReadOnly) == [true, false])
@@ -44,6 +48,56 @@ struct InteropTests {
 
 @Suite("MCP sessions", .timeLimit(.minutes(2)))
 struct MCPSessionTests {
+    @Test("The client renews credentials, resumes a closed stream, and cancels an abandoned call")
+    func resumption() async throws {
+        let (messages, received) = AsyncStream.makeStream(of: RawJSON.self)
+        let server = try await StubHTTPServer { request, response in
+            guard request.headers["authorization"] == "new" else { return try await response.send(401) }
+            let (message, events) = (
+                RawJSON(bytes: request.body) ?? .null, ["Content-Type": "text/event-stream"]
+            )
+            var result: RawJSON = ["protocolVersion": "2025-11-25", "tools": .array([["name": "work"]])]
+            switch message["method"]?.string {
+            case "server/discover": return try await response.send(422)
+            case "notifications/cancelled": received.yield(message)
+            case "tools/call":
+                received.yield(message)
+                let delay = message["params"]?["arguments"]?["delay"] ?? 1
+                return try await response.send(
+                    headers: events, body: Array("id: \(message["id"] ?? 0)\nretry: \(delay)\n\n".utf8))
+            case nil:
+                result = ["content": .array([["text": "Found 2."]]), "structuredContent": ["count": 2]]
+                let reply: RawJSON = [
+                    "id": request.headers["last-event-id"].flatMap(RawJSON.init(parsing:)), "result": result,
+                ]
+                return try await response.send(headers: events, body: Array("data: \(reply)\n\n".utf8))
+            default: break
+            }
+            try await response.send(body: (["id": message["id"], "result": result] as RawJSON).bytes)
+        }
+        let client = MCPClient(server.url) { ["Authorization": $0.isRenewal ? "new" : "old"] }
+        let tool = try #require(try await client.listTools().first)
+        #expect(try await client.call(tool, arguments: [:]).modelText == "Found 2.\n{\"count\":2}")
+        let call = Task { try await client.call(tool, arguments: ["delay": 600_000]) }
+        var seen: [RawJSON] = []
+        for await message in messages.prefix(3) {
+            seen.append(message)
+            if seen.count == 2 { call.cancel() }
+        }
+        #expect(seen[2]["params"]?["requestId"] == seen[1]["id"])
+        await server.stop()
+    }
+
+    @Test(
+        "A stdio server that is missing or exits is named in the error",
+        arguments: ["no-such-server", "true"])
+    func lostProcess(program: String) async {
+        let error = await #expect(throws: MCPError.self) {
+            try await MCPClient(command: [program]).listTools()
+        }
+        #expect(error?.message.contains(program) == true)
+    }
+
     @Test("The client reads all pages, and starts a new session when the server has forgotten the old one")
     func expiredSession() async throws {
         let methods = Mutex<[String]>([])

@@ -7,12 +7,15 @@ import Testing
 @testable import ApusProviders
 
 enum API: CaseIterable {
-    case openAI, anthropic
+    case openAI, anthropic, responses
 
     func model(_ url: String, apiKey: String = "key", idleTimeout: Duration? = nil) -> any ChatModel {
         var openAI = OpenAIModel("test", baseURL: url, apiKey: apiKey)
         var anthropic = AnthropicModel("test", baseURL: url, apiKey: apiKey)
         (openAI.idleTimeout, anthropic.idleTimeout) = (idleTimeout, idleTimeout)
+        var responses = OpenAIResponsesModel("test", baseURL: url, apiKey: apiKey)
+        responses.idleTimeout = idleTimeout
+        if self == .responses { return responses }
         return self == .openAI ? openAI : anthropic
     }
 }
@@ -168,6 +171,35 @@ struct ProviderTests {
         #expect(keys == [nil, nil])
     }
 
+    @Test("A comment in the stream counts as progress")
+    func comments() async throws {
+        let server = try await StubHTTPServer {
+            try await $1.send(
+                headers: ["Content-Type": "text/event-stream"], body: Array(": working\n\n".utf8))
+        }
+        var deltas: [ModelDelta] = []
+        _ = try? await API.openAI.model(server.url).respond(to: weather) { deltas.append($0) }
+        #expect(deltas.first == .keepAlive)
+        await server.stop()
+    }
+
+    @Test("Requests keep their own tools, ask for caching, and enforce only the schemas that allow it")
+    func requestSettings() {
+        var request = weather
+        request.outputSchema = TypedSchema([String: Int].self).json
+        let extra: RawJSON = ["tools": .array([["name": "search"]])]
+        let claude = AnthropicRequest(
+            model: "m", defaultOutputTokensMax: 1, extraBody: extra, cachesPrompts: true
+        ).body(of: request)
+        #expect(claude["tools"]?.elements?.map { $0["name"]?.string } == ["getWeather", "addNote", "search"])
+        #expect(claude["messages"]?.elements?.last?["content"]?.elements?.last?["cache_control"] != nil)
+        #expect(claude["output_config"] == nil)
+        #expect(claude["system"]?.string?.contains("additionalProperties") == true)
+        let responses = ResponsesRequest(model: "m").body(of: request)
+        #expect(responses["tools"]?.elements?.first?["strict"]?.boolean == true)
+        #expect(responses["text"]?["format"]?["strict"]?.boolean == false)
+    }
+
     @Test("Cancellation ends a stalled call", arguments: API.allCases)
     func cancellation(api: API) async throws {
         try await withScriptedServer { server in
@@ -187,7 +219,8 @@ struct ProviderTests {
     @Test("Base URLs and keys are accepted as people paste them", arguments: API.allCases)
     func pastedSettings(api: API) async throws {
         try await withScriptedServer { server in
-            let endpoint = api == .openAI ? "/v1/chat/completions" : "/v1/messages"
+            let endpoint =
+                api == .openAI ? "/v1/chat/completions" : api == .responses ? "/v1/responses" : "/v1/messages"
             for suffix in ["/", "/v1", "/v1/\n", endpoint, "/v1?api-version=1"] {
                 let model = api.model(server.url + suffix, apiKey: " key\r\n")
                 let response = try await model.respond(to: ModelRequest(messages: [.user("a")]))

@@ -63,6 +63,7 @@ struct VocabularyTests {
             (429, "", ["retry-after-ms": "1500"], .rateLimited, .after(.milliseconds(1_500))),
             (500, "<html>", ["x-should-retry": "false"], .unavailable, .never),
             (400, "", ["x-should-retry": "true"], .invalidRequest, .byPolicy),
+            (400, #"{"error":{"metadata":{"raw":"Input is too long"}}}"#, [:], .contextTooLong, .never),
             (409, "", [:], .unavailable, .byPolicy), (403, "", [:], .unauthorized, .never),
             (400, #"{"error":{"type":"exceed_context_size_error"}}"#, [:], .contextTooLong, .never),
             (400, #"{"message":"The maximum context length is 8"}"#, [:], .contextTooLong, .never),

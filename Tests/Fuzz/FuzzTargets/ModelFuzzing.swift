@@ -16,7 +16,21 @@ extension FuzzTarget {
 }
 
 extension FuzzTarget {
-    static let models = [openAIStream, anthropicStream, toolArguments]
+    static let models = [openAIStream, anthropicStream, responsesStream, toolArguments]
+
+    static let responsesStream: FuzzTarget = modelStream(
+        "ResponsesStream", ResponsesDecoder(),
+        corpus: [
+            #"{"type":"message","phase":"p","content":[{"text":"ab"}]}"#,
+            #"{"type":"reasoning","encrypted_content":"e","summary":[{"text":"s"}]}"#,
+            #"{"type":"function_call","call_id":"a","name":"f","arguments":"{}"}"#,
+        ].map { item in
+            [
+                #"{"type":"response.output_item.added","output_index":0,"item":\#(item)}"#,
+                #"{"type":"response.output_text.delta","delta":"a"}"#,
+                #"{"type":"response.completed","response":{"output":[\#(item)],"usage":{"total_tokens":1}}}"#,
+            ]
+        }, write: { ResponsesRequest(model: "m").body(of: $0) })
 
     static let openAIStream = modelStream(
         "OpenAIStream", OpenAIDecoder(),

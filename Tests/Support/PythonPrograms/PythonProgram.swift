@@ -12,15 +12,19 @@ package final class PythonProgram: Sendable {
     private let input = Pipe()
     private let output = Pipe()
 
+    /// Returns the command line that runs a program in the project's root.
+    package static func command(_ name: String, _ arguments: [String]) -> [String] {
+        let root = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../..").standardized
+        let script = #"cd "$0" && python=$(Scripts/python-env) && exec "$python" -B "$@""#
+        return ["/bin/sh", "-c", script, root.path, "Tests/Interop/\(name)"] + arguments
+    }
+
     /// Starts a program, such as `model_clients.py`.
     package init(_ name: String, _ arguments: String...) throws {
         self.name = name
-        let root = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../..").standardized
-        process.executableURL = URL(fileURLWithPath: "/bin/sh")
-        process.arguments =
-            ["-c", #"python=$(Scripts/python-env) && exec "$python" -B "$@""#, "sh", "Tests/Interop/\(name)"]
-            + arguments
-        process.currentDirectoryURL = root
+        let command = Self.command(name, arguments)
+        process.executableURL = URL(fileURLWithPath: command[0])
+        process.arguments = Array(command.dropFirst())
         process.standardInput = input
         process.standardOutput = output
         try process.run()

@@ -3,7 +3,7 @@ import Foundation
 import StubHTTPServer
 import Synchronization
 
-/// A model server that speaks OpenAI chat completions and Anthropic messages, and rejects malformed
+/// A model server that speaks both OpenAI protocols and Anthropic messages, and rejects malformed
 /// conversations as the real APIs do.
 package final class ScriptedModelServer: Sendable {
     package struct Configuration: Sendable {
@@ -23,7 +23,7 @@ package final class ScriptedModelServer: Sendable {
 
     /// A request to a model route.
     package struct Request: Codable, Sendable {
-        /// `openai` or `anthropic`.
+        /// `openai`, `responses` or `anthropic`.
         package var api: String
         package var headers: [String: String]
         package var body: String
@@ -52,7 +52,7 @@ package final class ScriptedModelServer: Sendable {
 
     package var port: Int { http.port }
 
-    /// The base URL for both protocols.
+    /// The base URL for all protocols.
     package var url: String { http.url }
 
     /// Queues replies for the next valid requests.
@@ -90,6 +90,7 @@ private final class ScriptedRoutes: Sendable {
         switch (request.method, request.target.prefix { $0 != "?" }) {
         case ("POST", "/v1/chat/completions"):
             try await serve(request, response, OpenAIDialect(signer: signer))
+        case ("POST", "/v1/responses"): try await serve(request, response, ResponsesDialect(signer: signer))
         case ("POST", "/v1/messages"): try await serve(request, response, AnthropicDialect(signer: signer))
         case ("GET", "/_requests"):
             let body = try JSONEncoder().encode(state.withLock { $0 })

@@ -1,26 +1,56 @@
 import Apus
+import ApusBase
 import ApusHTTP
 import ApusModels
 import Synchronization
 
-/// A client for the tools of a Model Context Protocol server, over streamable HTTP.
+/// A client for the tools of a Model Context Protocol server, over streamable HTTP or stdio.
 ///
 /// ```swift
 /// let docs = MCPClient("https://docs.example/mcp", headers: ["Authorization": "Bearer \(token)"])
 /// let tools = try await docs.listTools()
 /// ```
 ///
-/// The client speaks revision 2026-07-28, and falls back to the sessions of revisions 2025-03-26 to
+/// The client speaks revision 2026-07-28, and falls back to the sessions of revisions 2024-11-05 to
 /// 2025-11-25. It connects at its first request, so you can create it when the node starts.
 public final class MCPClient: Sendable {
-    private let transport: MCPTransport
-    private let session = Mutex<MCPSession?>(nil)
+    /// The occasion on which a client needs credentials.
+    public struct CredentialRequest: Sendable {
+        /// The actor whose step makes the request, or `nil` outside a step.
+        public let actor: ActorAddress?
+        /// Whether the server has just rejected the previous credentials with status 401.
+        public let isRenewal: Bool
+    }
+
+    private let credentials: (@Sendable (CredentialRequest) async throws -> [String: String])?
+    private let connect: @Sendable ([String: String]) throws -> MCPConnection
+    /// The connection for each set of credentials, so that users never share a session.
+    private let connections: Mutex<[[String: String]: MCPConnection]> = .init([:])
 
     /// Creates a client without connecting.
     /// - Parameter url: The server's MCP endpoint.
     /// - Parameter headers: Headers for each request, such as `Authorization`.
     public init(_ url: String, headers: [String: String] = [:]) {
-        transport = MCPTransport(url: url, headers: headers)
+        credentials = nil
+        connect = { _ in MCPConnection(MCPHTTPTransport(url: url), headers: headers) }
+    }
+
+    /// Creates a client whose credentials depend on the calling actor, or expire.
+    /// - Parameter url: The server's MCP endpoint.
+    /// - Parameter credentials: Returns the headers for a request. They are never stored durably.
+    public init(
+        _ url: String, credentials: @escaping @Sendable (CredentialRequest) async throws -> [String: String]
+    ) {
+        self.credentials = credentials
+        connect = { MCPConnection(MCPHTTPTransport(url: url), headers: $0) }
+    }
+
+    /// Creates a client that starts a stdio server at its first request, and again if that server exits.
+    /// - Parameter command: The program and its arguments. No shell interprets them.
+    /// - Parameter environment: Variables in addition to `PATH`, `HOME`, `USER`, `LANG` and `TMPDIR`.
+    public init(command: [String], environment: [String: String] = [:]) {
+        credentials = nil
+        connect = { _ in MCPConnection(try MCPProcess(command: command, environment: environment)) }
     }
 
     /// Returns all tools of the server.
@@ -61,43 +91,29 @@ public final class MCPClient: Sendable {
 
     private static let pagesMax = 100
     private static let roundsMax = 10
+    private static let connectionsMax: Int = 1_000
 
     private func perform(_ request: MCPRequest) async throws -> RawJSON {
-        if let known = session.withLock({ $0 }) {
-            do { return try await transport.send(request, in: known).result } catch let error as MCPError
-                where known.isRejected(by: error)
-            {
-                // The server has restarted or changed its revision, and has not executed the request.
-                session.withLock { if $0 == known { $0 = nil } }
-            }
+        do { return try await connection(isRenewal: false).perform(request) } catch let error
+            as HTTPStatusError where error.status == 401 && credentials != nil
+        {
+            return try await connection(isRenewal: true).perform(request)
         }
-        let new = try await negotiate()
-        session.withLock { $0 = new }
-        return try await transport.send(request, in: new).result
     }
 
-    private func negotiate() async throws -> MCPSession {
-        do {
-            let server = try await transport.send(MCPRequest("server/discover"), in: .stateless).result
-            let versions = server["supportedVersions"]?.elements ?? []
-            if versions.contains(.string(MCPSession.stateless.version)) { return .stateless }
-        } catch is MCPError {
-            // Older servers reject discovery in many ways. Any other problem will surface in `initialize`.
+    private func connection(isRenewal: Bool) async throws -> MCPConnection {
+        let request = CredentialRequest(
+            actor: StepAttempt.current.flatMap { ActorAddress(path: $0.actor) }, isRenewal: isRenewal)
+        let headers = try await credentials?(request) ?? [:]
+        return try connections.withLock { connections in
+            if let known = connections[headers], known.isUsable { return known }
+            if connections.count >= Self.connectionsMax, let other = connections.keys.randomElement() {
+                connections[other] = nil
+            }
+            let new = try connect(headers)
+            connections[headers] = new
+            return new
         }
-        let hello = MCPRequest(
-            "initialize",
-            [
-                ("protocolVersion", .string(MCPSession.handshakeVersions[0])), ("capabilities", .object([])),
-                ("clientInfo", MCPSession.clientInfo),
-            ])
-        let reply = try await transport.send(hello, in: nil)
-        let version = reply.result["protocolVersion"]?.string ?? "none"
-        guard MCPSession.handshakeVersions.contains(version) else {
-            throw MCPError("the server's protocol revision (\(version)) is not supported")
-        }
-        let session = MCPSession(version: version, id: reply.sessionID)
-        try await transport.post(["jsonrpc": "2.0", "method": "notifications/initialized"], in: session)
-        return session
     }
 }
 

@@ -82,6 +82,18 @@ public struct MCPToolResult: Hashable, Sendable, Codable {
     /// Whether the tool failed. ``text`` then explains the failure.
     public var isError: Bool
 
+    /// The text, followed by the structured output unless the text already contains its values.
+    package var modelText: String {
+        func isShown(_ json: RawJSON) -> Bool {
+            (json.members?.map(\.value) ?? json.elements)?.allSatisfy(isShown)
+                ?? text.contains(json.string ?? json.description)
+        }
+        guard let structured = structuredContent else { return text }
+        // Servers wrap a plain return value in the member `result`.
+        let isCopy = RawJSON(parsing: text) != nil || structured.members?.map(\.name) == ["result"]
+        return isCopy && isShown(structured) ? text : "\(text)\n\(structured)"
+    }
+
     init(_ result: RawJSON) {
         let fields = result.fields
         let texts = (fields["content"]?.elements ?? []).map { item in

@@ -6,7 +6,9 @@ struct AnthropicBlock: Sendable {
     /// The ID of a `tool_use` block.
     let callID: String?
     private let name: String
-    private let initial: RawJSON
+    /// Whether the provider abandoned the block before its end.
+    var isIncomplete: Bool = false
+    private var initial: RawJSON
     /// The text, the reasoning or the tool input, depending on the type.
     private var content = StreamedText()
     /// The signature as it was written between its quotes, so that its escapes are preserved.
@@ -43,6 +45,11 @@ struct AnthropicBlock: Sendable {
             let piece = content.append(delta["thinking"])
             return piece.isEmpty ? [] : [.reasoning(piece)]
         default:
+            if callID == nil, delta["partial_json"] == nil, delta["type"] != .string(type) {
+                // A block such as `compaction` receives its members in a delta.
+                let members = delta.filter { $0.key != "type" }.sorted { $0.key < $1.key }
+                initial = initial.setting(.object(members.map { ($0, $1) }))
+            }
             let piece = content.append(delta["partial_json"])
             guard let callID, !piece.isEmpty else { return [] }
             return [.toolCallArguments(id: callID, text: piece)]
@@ -54,15 +61,17 @@ struct AnthropicBlock: Sendable {
         if let callID {
             // A server that does not stream the input puts all of it in the block's start.
             let whole = initial["input"].flatMap { $0.members?.isEmpty == false ? $0.description : nil }
-            let call = ToolCall(
+            var call = ToolCall(
                 id: callID, name: name, streamed: content.text.isEmpty ? whole ?? "" : content.text,
                 isCutShort: isCutShort, fields: unknown.providerFields(provider))
+            if isIncomplete { call.isTruncated = true }
             return [.toolCall(call)]
         }
         switch type {
         case "text":
             guard !content.text.isEmpty else { return [] }
             return [.text(content.text)] + (unknown.providerFields(provider).map { [.opaque($0)] } ?? [])
+        case _ where isIncomplete: return []
         case "thinking":
             let quote = [UInt8(ascii: "\"")]
             let json = RawJSON.object(
@@ -72,7 +81,7 @@ struct AnthropicBlock: Sendable {
         default:
             // A server-side tool streams its input like any other tool.
             let json = RawJSON(parsing: content.text).map {
-                RawJSON.object((initial.members ?? []).map { ($0, $1) }, overriddenBy: ["input": $0])
+                initial.setting(["input": $0])
             }
             return [.opaque(ProviderFields(provider: provider, json: json ?? initial))]
         }

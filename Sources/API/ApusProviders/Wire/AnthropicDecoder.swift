@@ -21,7 +21,19 @@ package struct AnthropicDecoder: ResponseDecoder {
         switch fields["type"]?.string ?? event.name {
         case "message_start":
             guard blocks.isEmpty else { throw ModelError(.invalidResponse, "the message started twice") }
-            return count(fields["message"]?["usage"])
+            // The message of a programmatic tool call arrives whole.
+            let message = fields["message"]?.fields ?? [:]
+            stopReason = message["stop_reason"]?.nonEmptyString
+            var deltas = count(message["usage"])
+            for (index, block) in (message["content"]?.elements ?? []).enumerated() {
+                deltas += try start(block, at: index)
+            }
+            return deltas
+        case "content_block_stop" where fields["incomplete"] == true:
+            // The provider has withdrawn the block, and may reuse its index.
+            if let place = fields["index"]?.integer.flatMap({ blockPositions.removeValue(forKey: $0) }) {
+                blocks[place].isIncomplete = true
+            }
         case "content_block_start": return try start(fields["content_block"], at: fields["index"]?.integer)
         case "content_block_delta":
             guard let place = fields["index"]?.integer.flatMap({ blockPositions[$0] }) else {
@@ -43,7 +55,7 @@ package struct AnthropicDecoder: ResponseDecoder {
 
     private static let knownEvents: Set = [
         "message_start", "content_block_start", "content_block_delta", "message_delta", "message_stop",
-        "error",
+        "error", "content_block_stop",
     ]
 
     private mutating func start(_ json: RawJSON?, at index: Int?) throws(ModelError) -> [ModelDelta] {
@@ -62,6 +74,8 @@ package struct AnthropicDecoder: ResponseDecoder {
         for name in Self.inputCounters + ["output_tokens"] {
             counts[name] = max(counts[name] ?? 0, fields[name]?.tokenCount ?? 0)
         }
+        counts["thinking"] =
+            fields["output_tokens_details"]?["thinking_tokens"]?.tokenCount ?? counts["thinking"]
         return [.usage(usage)]
     }
 
@@ -74,7 +88,8 @@ package struct AnthropicDecoder: ResponseDecoder {
         TokenUsage(
             inputTokens: Self.inputCounters.compactMap { counts[$0] }.reduce(0, +),
             outputTokens: counts["output_tokens"] ?? 0,
-            cachedInputTokens: counts["cache_read_input_tokens"] ?? 0)
+            cachedInputTokens: counts["cache_read_input_tokens"] ?? 0
+        ).reasoning(counts["thinking"])
     }
 
     package func response() throws(ModelError) -> ModelResponse {
@@ -83,11 +98,11 @@ package struct AnthropicDecoder: ResponseDecoder {
             switch stopReason {
             case "max_tokens", "model_context_window_exceeded": .length
             case "refusal": .contentFilter
-            case _ where blocks.contains { $0.callID != nil }: .toolCalls
-            case "end_turn", "stop_sequence", "tool_use": .stop
+            case "end_turn", "stop_sequence", "tool_use":
+                blocks.contains { $0.callID != nil } ? .toolCalls : .stop
             default: .other
             }
-        let parts = blocks.flatMap { $0.parts(isCutShort: reason == .length || reason == .contentFilter) }
+        let parts = blocks.flatMap { $0.parts(isCutShort: !reason.isNormal) }
         return ModelResponse(
             message: ChatMessage(role: .assistant, parts: parts), finishReason: reason, usage: usage)
     }

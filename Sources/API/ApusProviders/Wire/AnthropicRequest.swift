@@ -8,8 +8,12 @@ package struct AnthropicRequest {
     private let model: String
     private let defaultOutputTokensMax: Int
     private let extraBody: RawJSON
+    private let cachesPrompts: Bool
 
-    package init(model: String, defaultOutputTokensMax: Int, extraBody: RawJSON = [:]) {
+    package init(
+        model: String, defaultOutputTokensMax: Int, extraBody: RawJSON = [:], cachesPrompts: Bool = false
+    ) {
+        self.cachesPrompts = cachesPrompts && extraBody["cache_control"] == nil
         self.model = model
         self.defaultOutputTokensMax = defaultOutputTokensMax
         self.extraBody = extraBody
@@ -17,28 +21,32 @@ package struct AnthropicRequest {
 
     package func body(of request: ModelRequest) -> RawJSON {
         let hasTools = !request.tools.isEmpty
-        var extra = extraBody
-        if let schema = request.outputSchema {
-            // `output_config` also holds settings such as `effort`, which the caller may have set.
-            let format: RawJSON = ["type": "json_schema", "schema": schema]
-            let config = RawJSON.object([("format", format)], overriddenBy: extra["output_config"] ?? [:])
-            extra = .object((extra.members ?? []).map { ($0, $1) }, overriddenBy: ["output_config": config])
+        var request = request
+        var config: RawJSON?
+        if let schema = request.outputSchema, schema.isEnforceable(allowsOptionalFields: true) {
+            config = ["format": ["type": "json_schema", "schema": schema]]
+        } else if let schema = request.outputSchema {
+            // Structured output rejects dictionaries and recursion, so the prompt carries such a schema.
+            let instruction = "Give your final response as only a JSON value with this schema: \(schema)"
+            request.system = [request.system, instruction].compactMap(\.self).joined(separator: "\n\n")
         }
-        return .object(
+        return .body(
             [
                 ("model", .string(model)),
                 ("max_tokens", .integer(request.outputTokensMax ?? defaultOutputTokensMax)),
                 ("system", request.system.flatMap { Self.isBlank($0) ? nil : .string($0) }),
-                ("messages", .array(Self.messages(request.messages))), ("stream", .boolean(true)),
+                ("messages", .array(Self.messages(request.messages, caches: cachesPrompts))),
+                ("stream", .boolean(true)),
                 ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
                 ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
                 ("temperature", request.temperature.map(RawJSON.number)),
-            ], overriddenBy: extra)
+                ("output_config", config),
+            ], adding: extraBody)
     }
 
     /// Converts messages, and merges consecutive messages with the same role. The API requires all tool
     /// results to be in the message that directly follows their calls.
-    private static func messages(_ messages: [ChatMessage]) -> [RawJSON] {
+    private static func messages(_ messages: [ChatMessage], caches: Bool) -> [RawJSON] {
         var turns: [(isAssistant: Bool, blocks: [RawJSON])] = []
         var ids = CallIDs()
         for message in messages {
@@ -49,6 +57,10 @@ package struct AnthropicRequest {
             }
             if turns.last?.isAssistant != isAssistant { turns.append((isAssistant, [])) }
             turns[turns.count - 1].blocks += blocks(of: message.parts, ids: &ids)
+        }
+        // A marker on the last block caches the whole request. Unlike the top-level form, gateways accept it.
+        if caches, turns.last?.isAssistant == false, let last = turns[turns.count - 1].blocks.popLast() {
+            turns[turns.count - 1].blocks.append(last.setting(["cache_control": ["type": "ephemeral"]]))
         }
         return turns.map {
             ["role": .string($0.isAssistant ? "assistant" : "user"), "content": .array($0.blocks)]

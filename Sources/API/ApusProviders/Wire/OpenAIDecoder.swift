@@ -10,6 +10,7 @@ package struct OpenAIDecoder: ResponseDecoder {
     private var reasoningName: String?
     private var calls: OpenAIToolCalls
     private var unknown = UnknownFields()
+    private var otherContent: [MessagePart] = []
     private var hasRefused = false
     private var finishReason: String?
     private var usage = TokenUsage()
@@ -27,15 +28,12 @@ package struct OpenAIDecoder: ResponseDecoder {
         }
         var deltas: [ModelDelta] = []
         if let choice = chunk["choices"]?.elements?.first?.fields {
+            if let error = choice["error"] { throw ModelError(body: error.bytes, status: nil) }
             if let delta = choice["delta"] { deltas = try consume(delta: delta) }
             finishReason = choice["finish_reason"]?.nonEmptyString ?? finishReason
         }
         if let counts = chunk["usage"]?.fields {
-            usage = TokenUsage(
-                inputTokens: counts["prompt_tokens"]?.tokenCount ?? usage.inputTokens,
-                outputTokens: counts["completion_tokens"]?.tokenCount ?? usage.outputTokens,
-                cachedInputTokens: counts["prompt_tokens_details"]?["cached_tokens"]?.tokenCount
-                    ?? usage.cachedInputTokens)
+            usage.update(from: counts, input: "prompt_tokens", output: "completion_tokens")
             deltas.append(.usage(usage))
         }
         return deltas
@@ -51,6 +49,22 @@ package struct OpenAIDecoder: ResponseDecoder {
             if !piece.isEmpty { deltas.append(.reasoning(piece)) }
         }
         var piece = text.append(delta["content"])
+        for part in delta["content"].map({ $0.isObject ? [$0] : $0.elements ?? [] }) ?? [] {
+            switch part["type"]?.string ?? "" {
+            case "text": piece += text.append(part["text"])
+            case "thinking":
+                let thoughts = part["thinking"]?.elements?.map { $0["text"] } ?? [part["thinking"]]
+                deltas += thoughts.map { reasoning.append($0) }.filter { !$0.isEmpty }.map(
+                    ModelDelta.reasoning)
+            default: try keep(part)
+            }
+        }
+        for name in ["annotations", "audio"] where delta[name] ?? [] != [] {
+            try keep(.object([(name, delta[name])]))
+        }
+        guard delta["function_call"]?["name"]?.nonEmptyString == nil else {
+            throw ModelError(.invalidResponse, "the server sent a function_call instead of tool_calls")
+        }
         if let refusal = delta["refusal"], refusal != "" {
             hasRefused = true
             piece += text.append(refusal)
@@ -61,6 +75,12 @@ package struct OpenAIDecoder: ResponseDecoder {
         return deltas
     }
 
+    /// Stores content that a request cannot contain, such as a citation.
+    private mutating func keep(_ json: RawJSON) throws(ModelError) {
+        otherContent.append(.opaque(ProviderFields(provider: "openai-output", json: json)))
+        try ResponseLimits.check(parts: otherContent.count)
+    }
+
     /// Members that are interpreted, or that describe the stream and are not accepted in a request.
     private static let knownNames: Set = [
         "role", "content", "refusal", "reasoning", "reasoning_content", "tool_calls", "function_call",
@@ -68,31 +88,55 @@ package struct OpenAIDecoder: ResponseDecoder {
     ]
 
     package func response() throws(ModelError) -> ModelResponse {
-        guard let finishReason else {
+        // Some servers omit the finish reason. Their final usage and end marker show that nothing is missing.
+        guard
+            let finishReason = finishReason?.lowercased()
+                ?? (hasEnded && usage.outputTokens > 0 ? "stop" : nil)
+        else {
             throw ModelError(.interrupted, "the stream ended without a finish reason")
         }
-        guard finishReason != "error" else { throw ModelError(.unavailable, "the generation failed") }
-        let isCutShort = finishReason == "length" || finishReason == "content_filter"
-        let toolCalls = try calls.completed(isCutShort: isCutShort)
+        guard !["error", "network_error", "insufficient_system_resource"].contains(finishReason),
+            !finishReason.contains("malformed")
+        else {
+            throw ModelError(.unavailable, "the generation failed: \(finishReason.prefix(100))")
+        }
+        let reason: ModelResponse.FinishReason =
+            switch finishReason {
+            case "length", "model_length", "max_tokens": .length
+            case _ where hasRefused, "content_filter", "refusal", "safety", "sensitive": .contentFilter
+            case "stop", "tool_calls", "function_call", "tool_use", "end_turn", "stop_sequence", "eos",
+                "eos_token":
+                .stop
+            default: .other
+            }
+        let toolCalls = try calls.completed(isCutShort: reason != .stop)
         var parts: [MessagePart] = []
-        if let reasoningName, !reasoning.text.isEmpty {
-            let fields = ProviderFields(
-                provider: OpenAIRequest.provider, json: ["field": .string(reasoningName)])
+        if !reasoning.text.isEmpty {
+            let fields = reasoningName.map {
+                ProviderFields(provider: OpenAIRequest.provider, json: ["field": .string($0)])
+            }
             parts.append(.reasoning(Reasoning(text: reasoning.text, providerFields: fields)))
         }
         if !text.text.isEmpty { parts.append(.text(text.text)) }
         parts += toolCalls.map(MessagePart.toolCall)
         if let fields = unknown.providerFields(OpenAIRequest.provider) { parts.append(.opaque(fields)) }
-        let reason: ModelResponse.FinishReason =
-            switch finishReason {
-            case "length": .length
-            case _ where hasRefused, "content_filter": .contentFilter
-            // Gemini and vLLM report "stop" after a call.
-            case _ where !toolCalls.isEmpty: .toolCalls
-            case "stop", "tool_calls": .stop
-            default: .other
-            }
+        // Gemini and vLLM report "stop" after a call.
         return ModelResponse(
-            message: ChatMessage(role: .assistant, parts: parts), finishReason: reason, usage: usage)
+            message: ChatMessage(role: .assistant, parts: parts + otherContent),
+            finishReason: reason == .stop && !toolCalls.isEmpty ? .toolCalls : reason, usage: usage)
+    }
+}
+
+extension TokenUsage {
+    /// Reads the usage of either OpenAI protocol, which differ in the names of their counters.
+    mutating func update(from counts: [String: RawJSON], input: String, output: String) {
+        inputTokens = counts[input]?.tokenCount ?? inputTokens
+        cachedInputTokens = counts["\(input)_details"]?["cached_tokens"]?.tokenCount ?? cachedInputTokens
+        // xAI and Gemini count reasoning only in the total.
+        let visible = counts[output]?.tokenCount ?? outputTokens
+        outputTokens = max(visible, (counts["total_tokens"]?.tokenCount ?? 0) - inputTokens)
+        let hidden = counts["\(output)_details"]?["reasoning_tokens"]?.tokenCount ?? outputTokens - visible
+        if hidden > outputTokens { outputTokens += hidden }
+        self = reasoning(hidden)
     }
 }

@@ -8,8 +8,10 @@ package struct OpenAIRequest {
     private let model: String
     private let outputLimitName: String
     private let extraBody: RawJSON
+    private let isStrict: Bool
 
-    package init(model: String, outputLimitName: String, extraBody: RawJSON = [:]) {
+    package init(model: String, outputLimitName: String, extraBody: RawJSON = [:], isStrict: Bool = false) {
+        self.isStrict = isStrict
         self.model = model
         self.outputLimitName = outputLimitName
         self.extraBody = extraBody
@@ -19,16 +21,16 @@ package struct OpenAIRequest {
         let system = request.system.map { Self.message("system", .string($0)) }
         let messages = (system.map { [$0] } ?? []) + request.messages.flatMap(Self.messages)
         let hasTools = !request.tools.isEmpty
-        return .object(
+        return .body(
             [
                 ("model", .string(model)), ("messages", .array(messages)), ("stream", .boolean(true)),
                 ("stream_options", .object([("include_usage", .boolean(true))])),
-                ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
+                ("tools", hasTools ? .array(request.tools.map(tool)) : nil),
                 ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
-                ("response_format", request.outputSchema.map(Self.format)),
+                ("response_format", request.outputSchema.map(format)),
                 (outputLimitName, request.outputTokensMax.map(RawJSON.integer)),
                 ("temperature", request.temperature.map(RawJSON.number)),
-            ], overriddenBy: extraBody)
+            ], adding: extraBody)
     }
 
     private static func message(_ role: RawJSON, _ content: RawJSON) -> RawJSON {
@@ -61,7 +63,7 @@ package struct OpenAIRequest {
             {
                 extra = .object([(name, .string(reasoning.text))])
             }
-            if extra != [:] { json = .object((json.members ?? []).map { ($0, $1) }, overriddenBy: extra) }
+            json = json.setting(extra)
         }
         return json
     }
@@ -75,10 +77,14 @@ package struct OpenAIRequest {
             overriddenBy: call.providerFields.json(for: provider))
     }
 
-    private static func tool(_ tool: ToolDefinition) -> RawJSON {
+    private func strict(_ schema: RawJSON) -> RawJSON? {
+        isStrict && schema.isEnforceable(allowsOptionalFields: false) ? .boolean(true) : nil
+    }
+
+    private func tool(_ tool: ToolDefinition) -> RawJSON {
         let function: RawJSON = [
             "name": .string(tool.name), "description": .string(tool.description),
-            "parameters": tool.inputSchema,
+            "parameters": tool.inputSchema, "strict": strict(tool.inputSchema),
         ]
         return ["type": "function", "function": function]
     }
@@ -92,7 +98,10 @@ package struct OpenAIRequest {
         }
     }
 
-    private static func format(_ schema: RawJSON) -> RawJSON {
-        ["type": "json_schema", "json_schema": ["name": "output", "schema": schema]]
+    private func format(_ schema: RawJSON) -> RawJSON {
+        [
+            "type": "json_schema",
+            "json_schema": ["name": "output", "schema": schema, "strict": strict(schema)],
+        ]
     }
 }

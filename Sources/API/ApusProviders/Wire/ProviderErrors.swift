@@ -10,7 +10,9 @@ extension ModelError {
         // Gemini wraps the error in an array.
         let document = RawJSON(bytes: body).map { $0.elements?.first ?? $0 }
         let error = document?["error"] ?? document
-        let text = error?["message"]?.string ?? error?.string ?? String(decoding: body, as: UTF8.self)
+        var text = error?["message"]?.string ?? error?.string ?? String(decoding: body, as: UTF8.self)
+        // OpenRouter passes on the error of the provider behind it.
+        if let cause = error?["metadata"]?["raw"] { text += ": \(cause.string ?? cause.description)" }
         let message = String(text.unicodeScalars.prefix(500))
         let labels = Set(["code", "type", "status"].compactMap { error?[$0]?.string })
         let code = Self.code(
@@ -49,17 +51,21 @@ extension ModelError {
     private static let specificLabels: [String: Code] = [
         "insufficient_quota": .quotaExceeded, "billing_error": .quotaExceeded,
         "context_length_exceeded": .contextTooLong, "exceed_context_size_error": .contextTooLong,
+        "too_many_prompt_tokens": .contextTooLong,
     ]
 
     /// The status that an error inside a stream would have had as a response.
     private static let statusesOfLabels = [
-        "invalid_request_error": 400, "authentication_error": 401, "permission_error": 403,
+        "invalid_request_error": 400, "invalid_prompt": 400, "content_filter": 400,
+        "authentication_error": 401, "permission_error": 403,
         "not_found_error": 404, "request_too_large": 413, "rate_limit_error": 429, "rate_limit_exceeded": 429,
     ]
 
     /// Phrases that indicate a context overflow, which some providers report only in the error message.
     private static let contextPhrases = [
         "prompt is too long", "context length", "context window", "context limit",
-        "exceeds the maximum number of tokens",
+        "exceeds the maximum number of tokens", "context size", "prompt length", "input is too long",
+        "input length", "reduce the length", "too large for model", "maximum model length",
+        "model token limit", "too many input tokens",
     ]
 }

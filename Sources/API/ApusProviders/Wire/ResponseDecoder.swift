@@ -59,6 +59,23 @@ extension RawJSON {
         let names = Set(extra.map(\.name))
         return .object(members.filter { !names.contains($0.name) } + extra.map { ($0.name, $0.value) })
     }
+
+    /// Returns a request body with a model's `extraBody`. Tools and inclusions are added, as are the
+    /// members of objects. Other values replace the request's own.
+    static func body(_ members: [(name: String, value: RawJSON?)], adding extraBody: RawJSON) -> Self {
+        let changes = (extraBody.members ?? []).map { name, extra -> (name: String, value: RawJSON?) in
+            let own = members.first { $0.name == name }?.value
+            if ["tools", "include"].contains(name), let own = own?.elements, let more = extra.elements {
+                return (name, .array(own + more.filter { !own.contains($0) }))
+            }
+            guard extra.isObject, name != "response_format", let own, own.isObject else {
+                return (name, extra)
+            }
+            // A request that forbids or forces a call takes precedence over the model's settings.
+            return (name, name == "tool_choice" ? own : own.setting(extra))
+        }
+        return .object(members, overriddenBy: .object(changes))
+    }
 }
 
 extension ToolCall {
@@ -71,6 +88,6 @@ extension ToolCall {
 
     /// The arguments to send back. Servers reject the whole conversation if they are not a JSON object.
     var argumentsObject: RawJSON {
-        RawJSON(parsing: arguments).flatMap { $0.isObject ? $0 : nil } ?? [:]
+        RawJSON(parsing: arguments).flatMap { $0.isObject && !$0.isAmbiguous ? $0 : nil } ?? [:]
     }
 }

@@ -21,7 +21,34 @@ struct UnknownFields: Sendable {
     var members: [(name: String, value: RawJSON?)] {
         names.map { name in
             let pieces = values[name] ?? []
+            if name == "reasoning_details" {
+                return (name, .array(Self.joined(pieces.flatMap { $0.elements ?? [] })))
+            }
             return (name, pieces.count == 1 ? pieces[0] : .array(pieces.flatMap { $0.elements ?? [] }))
+        }
+    }
+
+    /// Joins the fragments of each block of reasoning, because its signature covers the whole text.
+    private static func joined(_ fragments: [RawJSON]) -> [RawJSON] {
+        var blocks: [(json: RawJSON, textName: String?, text: StreamedText)] = []
+        for fragment in fragments {
+            let fields = fragment.fields
+            let name = ["reasoning.text": "text", "reasoning.summary": "summary"][
+                fields["type"]?.string ?? ""]
+            if let name, let last = blocks.last, last.textName == name, last.json["index"] == fields["index"],
+                last.json["signature"] ?? "" == ""
+                    || fields[name] ?? "" == "" && fields["signature"] ?? "" == ""
+                    || last.json["signature"] == fields["signature"]
+            {
+                let known = (fragment.members ?? []).filter { !$0.value.isNull && $0.value != "" }
+                blocks[blocks.count - 1].json = last.json.setting(.object(known.map { ($0, $1) }))
+            } else {
+                blocks.append((fragment, name, StreamedText()))
+            }
+            if let name { _ = blocks[blocks.count - 1].text.append(fields[name]) }
+        }
+        return blocks.map { block in
+            block.textName.map { block.json.setting(.object([($0, .string(block.text.text))])) } ?? block.json
         }
     }
 

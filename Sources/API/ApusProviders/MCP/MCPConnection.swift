@@ -1,0 +1,127 @@
+import ApusHTTP
+import ApusModels
+import Synchronization
+
+/// A negotiated session with a server, under one set of credentials.
+final class MCPConnection: Sendable {
+    private let transport: any MCPTransport
+    private let headers: [String: String]
+    private let requests: Atomic<Int> = .init(0)
+    private let isNegotiating: Atomic<Bool> = .init(false)
+    private let session: Mutex<MCPSession?> = .init(nil)
+
+    init(_ transport: any MCPTransport, headers: [String: String] = [:]) {
+        (self.transport, self.headers) = (transport, headers)
+    }
+
+    deinit { process?.stop() }
+
+    private var process: MCPProcess? { transport as? MCPProcess }
+
+    var isUsable: Bool { process?.isRunning ?? true }
+
+    func perform(_ request: MCPRequest) async throws -> RawJSON {
+        if let known = session.withLock({ $0 }) {
+            do { return try await send(request, in: known).result } catch  where known.isRejected(by: error) {
+                // The server has restarted or changed its revision, and has not executed the request.
+                session.withLock { if $0 == known { $0 = nil } }
+            }
+        }
+        return try await send(request, in: try await negotiate()).result
+    }
+
+    private func negotiate() async throws -> MCPSession {
+        // A process accepts only one handshake, so concurrent requests wait for the first.
+        while process != nil, isNegotiating.exchange(true, ordering: .acquiring) {
+            try await Task.sleep(for: .milliseconds(20))
+        }
+        defer { isNegotiating.store(false, ordering: .releasing) }
+        if let known = session.withLock({ $0 }) { return known }
+        let new: MCPSession
+        if process == nil {
+            new = try await isStateless() ? .stateless : try await initialize()
+        } else {
+            // An older stdio server can exit or stay silent unless its first request is `initialize`.
+            do { new = try await initialize() } catch let error as MCPError where error.code != nil {
+                guard try await isStateless() else { throw error }
+                new = .stateless
+            }
+        }
+        session.withLock { $0 = new }
+        return new
+    }
+
+    private func isStateless() async throws -> Bool {
+        do {
+            let server = try await send(MCPRequest("server/discover"), in: .stateless).result
+            return server["supportedVersions"]?.elements?.contains(.string(MCPSession.stateless.version))
+                ?? false
+        } catch  where error is MCPError || error is HTTPStatusError {
+            // Older servers reject discovery in many ways. Any other problem will surface in `initialize`.
+            return false
+        }
+    }
+
+    private func initialize() async throws -> MCPSession {
+        let hello = MCPRequest(
+            "initialize",
+            [
+                ("protocolVersion", .string(MCPSession.handshakeVersions[0])), ("capabilities", .object([])),
+                ("clientInfo", MCPSession.clientInfo),
+            ])
+        let reply = try await send(hello, in: nil)
+        let version = reply.result["protocolVersion"]?.string ?? "none"
+        guard MCPSession.handshakeVersions.contains(version) else {
+            throw MCPError("the server's protocol revision (\(version)) is not supported")
+        }
+        let session = MCPSession(version: version, id: reply.sessionID)
+        try await transport.post(
+            ["jsonrpc": "2.0", "method": "notifications/initialized"], headers: headers(in: session))
+        return session
+    }
+
+    private func headers(in session: MCPSession?) -> [String: String] {
+        var headers = headers
+        headers["MCP-Protocol-Version"] = session?.version
+        headers["Mcp-Session-Id"] = session?.id
+        return headers
+    }
+
+    private func send(
+        _ request: MCPRequest, in session: MCPSession?
+    ) async throws -> (result: RawJSON, sessionID: String?) {
+        let id = RawJSON.integer(requests.add(1, ordering: .relaxed).newValue)
+        var (parameters, headers) = (request.parameters, headers(in: session))
+        if session == .stateless {
+            let meta: RawJSON = [
+                "io.modelcontextprotocol/protocolVersion": .string(MCPSession.stateless.version),
+                "io.modelcontextprotocol/clientCapabilities": .object([]),
+                "io.modelcontextprotocol/clientInfo": MCPSession.clientInfo,
+            ]
+            parameters.append(("_meta", meta))
+            headers.merge(request.routingHeaders) { $1 }
+            headers["Mcp-Method"] = request.method
+        }
+        let message: RawJSON = [
+            "jsonrpc": "2.0", "id": id, "method": .string(request.method), "params": .object(parameters),
+        ]
+        let (reply, sessionID): ([String: RawJSON], String?)
+        do { (reply, sessionID) = try await transport.exchange(message, headers: headers) } catch {
+            // Only stateless HTTP treats a closed connection as a cancellation.
+            if session != nil, session != .stateless || process != nil,
+                Task.isCancelled || error is HTTPCallError
+            {
+                let notice: RawJSON = [
+                    "jsonrpc": "2.0", "method": "notifications/cancelled", "params": ["requestId": id],
+                ]
+                Task.detached { [transport, headers] in try? await transport.post(notice, headers: headers) }
+            }
+            throw error
+        }
+        if let error = reply["error"] {
+            throw MCPError(error["message"]?.string ?? "\(error)", code: error["code"]?.integer)
+        }
+        guard let result = reply["result"] else { throw MCPError("the response has no result") }
+        return (result, sessionID)
+    }
+}

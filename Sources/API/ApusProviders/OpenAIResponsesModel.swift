@@ -1,0 +1,38 @@
+import ApusModels
+
+/// A model behind the OpenAI Responses API.
+///
+/// ```swift
+/// let model = OpenAIResponsesModel("gpt-5.5", extraBody: ["reasoning": ["effort": "low"]])
+/// ```
+///
+/// Requests set `store` to `false`. Encrypted reasoning is kept with each message and sent back.
+public struct OpenAIResponsesModel: ProviderModel {
+    /// The settings that all providers support, such as the model's name.
+    public var settings: ProviderSettings
+    private let endpoint: ProviderEndpoint
+
+    /// Creates a model. Without `baseURL`, the defaults come from `OPENAI_BASE_URL` and `OPENAI_API_KEY`.
+    public init(
+        _ name: String, baseURL: String? = nil, apiKey: String? = nil, headers: [String: String] = [:],
+        extraBody: RawJSON = [:]
+    ) {
+        settings = ProviderSettings(name: name, headers: headers, extraBody: extraBody)
+        endpoint = ProviderEndpoint(
+            baseURL: baseURL, apiKey: apiKey, variables: "OPENAI", defaultURL: "https://api.openai.com/v1"
+        ) { base in
+            base.hasSuffix("/responses") ? base : (base.isEmpty ? "/v1" : base) + "/responses"
+        }
+    }
+
+    /// The names of the provider and the model.
+    public var identity: ModelIdentity? { ModelIdentity(provider: "openai", name: settings.name) }
+
+    /// Sends `request`, passes incremental output to `onDelta`, and returns the complete response.
+    public func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
+        try await endpoint.respond(
+            body: ResponsesRequest(model: settings.name, extraBody: settings.extraBody).body(of: request),
+            headers: endpoint.apiKey.map { ["authorization": "Bearer \($0)"] } ?? [:], settings: settings,
+            decoder: ResponsesDecoder(), onDelta: onDelta)
+    }
+}

@@ -1,0 +1,94 @@
+import ApusModels
+
+/// Writes the body of a streamed, stateless request to the OpenAI Responses API.
+package struct ResponsesRequest {
+    /// The value of `ProviderFields.provider`.
+    static let provider: String = "openai-responses"
+
+    private let model: String
+    private let extraBody: RawJSON
+
+    package init(model: String, extraBody: RawJSON = [:]) {
+        (self.model, self.extraBody) = (model, extraBody)
+    }
+
+    package func body(of request: ModelRequest) -> RawJSON {
+        let hasTools = !request.tools.isEmpty
+        return .body(
+            [
+                ("model", .string(model)), ("instructions", request.system.map(RawJSON.string)),
+                ("input", .array(request.messages.flatMap(Self.items))), ("stream", .boolean(true)),
+                ("store", .boolean(false)), ("include", .array(["reasoning.encrypted_content"])),
+                ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
+                ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
+                ("text", request.outputSchema.map(Self.format)),
+                ("max_output_tokens", request.outputTokensMax.map(RawJSON.integer)),
+                ("temperature", request.temperature.map(RawJSON.number)),
+            ], adding: extraBody)
+    }
+
+    private static func items(of message: ChatMessage) -> [RawJSON] {
+        var items: [RawJSON] = []
+        for part in message.parts {
+            switch part {
+            case .text(let text) where !text.isEmpty:
+                items.append([
+                    "role": .string(message.role == .assistant ? "assistant" : "user"),
+                    "content": .string(text),
+                ])
+            case .reasoning(let reasoning):
+                // The provider stores nothing, so it rejects reasoning that is only an ID.
+                let item = reasoning.providerFields.json(for: provider)
+                if item["encrypted_content"] != nil || item["content"] ?? [] != [] { items.append(item) }
+            case .toolCall(let call):
+                let item: RawJSON = [
+                    "type": "function_call", "call_id": .string(call.id), "name": .string(call.name),
+                    "arguments": .string(call.argumentsObject.description),
+                ]
+                items.append(item.setting(call.providerFields.json(for: provider)))
+            case .toolResult(let result):
+                let output = result.isError ? "Error: \(result.content)" : result.content
+                items.append([
+                    "type": "function_call_output", "call_id": .string(result.callID),
+                    "output": .string(output),
+                ])
+            case .opaque(let fields) where fields.provider == provider:
+                // Fields without a type, such as `phase`, belong to the preceding text.
+                if fields.json["type"] != nil {
+                    items.append(fields.json)
+                } else if let text = items.popLast() {
+                    items.append(text.setting(["phase": fields.json["phase"]]))
+                }
+            case .text, .opaque: break
+            }
+        }
+        // The API rejects reasoning that nothing follows.
+        while items.last?["type"] == "reasoning" { items.removeLast() }
+        return items
+    }
+
+    /// Always explicit, because the API otherwise makes optional fields required.
+    private static func strict(_ schema: RawJSON) -> RawJSON {
+        .boolean(schema.isEnforceable(allowsOptionalFields: false))
+    }
+
+    private static func tool(_ tool: ToolDefinition) -> RawJSON {
+        [
+            "type": "function", "name": .string(tool.name), "description": .string(tool.description),
+            "parameters": tool.inputSchema, "strict": strict(tool.inputSchema),
+        ]
+    }
+
+    private static func format(_ schema: RawJSON) -> RawJSON {
+        ["format": ["type": "json_schema", "name": "output", "schema": schema, "strict": strict(schema)]]
+    }
+
+    private static func choice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
+        switch choice {
+        case .automatic: nil
+        case .disabled: .string("none")
+        case .required: .string("required")
+        case .tool(let name): ["type": "function", "name": .string(name)]
+        }
+    }
+}
