@@ -34,6 +34,7 @@ struct ChatTests {
         #expect(answers.map(\.status) == [.stopped, .completed, .stopped, .completed])
         #expect(answers.map(\.text) == ["Re: one", "Re: p2 end", "", "Re: p4 end"])
         #expect(model.requests[1].messages.map(\.text) == ["one", "Re: one", "p2"])
+        #expect(!model.requests[2].messages.contains { $0.text.contains("p3") })
         #expect(
             try await node.chat.column("SELECT status FROM answers") == ["stopped", "completed", "completed"])
     }
@@ -129,18 +130,22 @@ struct ChatTests {
         #expect(answer.usage.attempts == 2)
     }
 
-    @Test("A budget includes sub-agents, and holds across crashes", .crashingAfterEachRecord)
+    @Test("A budget includes sub-agents, and keeps a step for the answer", .crashingAfterEachRecord)
     func budget() async throws {
         let helper = ScriptedModel { _ in .call("ping") }
         let ping = Tool<Support>.turn("ping", "") { (_, _: NoInput) in "pong" }
-        let node = try await TestNode(model: ScriptedModel { _ in .call("helper", ["task": "Ping"]) }) {
-            $0.chatOptions.budget = Budget(steps: 2)
+        let node = try await TestNode(
+            model: ScriptedModel {
+                $0.toolChoice == .disabled ? .text("No luck.") : .call("helper", ["task": "Ping"])
+            }
+        ) {
+            $0.chatOptions.budget = Budget(steps: 3)
             $0.extraTools = [.agent("helper", "", model: helper, tools: [ping])]
         }
         let exchange = try await node.ask("Go")
-        #expect(exchange.answer.error == "the budget of 2 model calls is exhausted")
-        #expect(exchange.toolUses.map(\.output) == ["the budget of 2 model calls is exhausted"])
-        #expect(exchange.answer.usage.steps == 2)
+        #expect(exchange.answer.text == "No luck.")
+        #expect(exchange.toolUses.map(\.output) == ["the budget of 3 model calls is exhausted"])
+        #expect(exchange.answer.usage.steps == 3)
         #expect(Set(helper.requests).count == 1)
     }
 

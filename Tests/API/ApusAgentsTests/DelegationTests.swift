@@ -1,5 +1,6 @@
 import ApusAgents
 import ApusClient
+import ApusHTTP
 import ApusTesting
 import Testing
 
@@ -21,10 +22,15 @@ private struct Team: Registry {
     struct Expert: ChatAgent {
         var model: any ChatModel = ScriptedModel()
 
+        func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool {
+            caller != nil && !use.arguments.contains("13")
+        }
+
         func run(_ workflow: inout Workflow<Self>) async throws {
             try await workflow.chat(
                 model: model,
                 tools: [
+                    .turn("pay", "", needsApproval: true) { (_, _: Int) in "Paid." },
                     .turn("think", "") { (_, _: Int) in "More." },
                     .workflow("wait", "") { (scope, _: Int) in try await scope.sleep("long", for: .minutes(3))
                     },
@@ -103,6 +109,52 @@ struct DelegationTests {
         #expect(try await node.client.expert("ann").transcript(nil).map(\.answer.status) == [.stopped])
         #expect(try await chat.usage().steps == 2)
         #expect(try await chat.request("Hi", from: \.prompts).text == "Hello.")
+    }
+
+    private func awaitingApproval(of amount: Int) async throws -> (TestNode<Team>, Approval) {
+        let lead = ScriptedModel {
+            $0.messages.last == .user("Go") ? .call("askAnn", ["task": "Pay"]) : .text("Hello.")
+        }
+        let expert = ScriptedModel(
+            .call("wait", ["value": 1]), .call("pay", ["value": .integer(amount)]), .text("Paid."))
+        let node = try await node(lead: lead, expert: expert, ChatOptions(totalBudget: Budget(tokens: 9_000)))
+        _ = try await node.client.lead("m").prompt("Go")
+        try await node.advance(by: .minutes(4))
+        let uses = try await node.client.lead("m").transcript(nil).flatMap(\.toolUses)
+        try #require(uses.map(\.state) == [.running, .awaitingApproval])
+        #expect(uses[1].parentID == uses[0].id)
+        return (node, Approval(id: uses[1].id, approved: true))
+    }
+
+    @Test(
+        "A sub-agent's call is approved in its caller's chat, if the sub-agent allows it", arguments: [1, 13])
+    func relayedApproval(amount: Int) async throws {
+        let (node, approval) = try await awaitingApproval(of: amount)
+        node.crash()
+        let isAccepted = (try? await node.client.lead("m").approve(approval)) != nil
+        try await node.settle()
+        let states = try await node.client.lead("m").transcript(nil).flatMap(\.toolUses).map(\.state)
+        #expect(isAccepted == (amount == 1))
+        #expect(states == (isAccepted ? [.succeeded, .succeeded] : [.running, .awaitingApproval]))
+        let body = Array(#"{"notify":{"id":"x","failures":0}}"#.utf8)
+        let call = HTTPCall("POST", "\(node.url)/v2/actors/expert/ann/actions/chat-sub-agent", body: body)
+        #expect(try await HTTP.send(call).status == 403)
+    }
+
+    @Test(
+        "A grant is settled when the caller restarts or the sub-agent is cancelled", arguments: [true, false])
+    func lostSubAgent(restarts: Bool) async throws {
+        let (node, _) = try await awaitingApproval(of: 1)
+        let (lead, expert) = (node.client.lead("m"), node.client.expert("ann"))
+        if restarts {
+            try await lead.steer(.restart(input: nil))
+        } else {
+            try await expert.steer(.cancel(rollback: false))
+        }
+        try await node.advance(by: .minutes(2))
+        #expect(try await expert.transcript(nil).flatMap(\.toolUses).map(\.state) == [.succeeded, .failed])
+        #expect(try await lead.transcript(nil).map(\.answer.text) == ["Hello."])
+        #expect(try await lead.usage().steps == 4)
     }
 
     @Test("A prompt can only lower the budget")

@@ -65,6 +65,7 @@ struct ModelCallTests {
         let model = ScriptedModel(.text("about twenty"))
         let (output, usage, _) = try await run("call", model)
         #expect(output == "invalidResponse 2")
+        #expect(model.requests.last?.messages.last?.text.contains("not valid JSON") == true)
         #expect([usage.steps, usage.attempts, usage.outputTokens] == [1, 2, 4])
         #expect(model.requests.first?.outputSchema?["required"] == ["degrees"])
     }

@@ -25,6 +25,29 @@ struct RouteTests {
         #expect(try await page.storedContent("m") == reader.content)
     }
 
+    @Test("A user can type past an approval, and then edit, regenerate and delete that message")
+    func editing() async throws {
+        let model = ScriptedModel {
+            $0.messages.last == .user("Go") ? .call("refund", ["value": 100]) : .text("Fine.")
+        }
+        let node = try await TestNode(model: model)
+        let (page, edit) = (ChatPage(node), ChatPage.submission("b", "Edited"))
+        for body in [
+            ChatPage.submission("a", "Go"), ChatPage.submission("b", "Hi"), ChatPage.submission("c", "Bye"),
+            edit.setting(["messageId": "b"]), edit.setting(["trigger": "regenerate-message"]),
+        ] {
+            #expect(try await HTTP.send(page.call("POST", "", body)).text.contains(#""finish""#))
+        }
+        #expect(
+            try await node.chat.transcript(nil).map { "\($0.prompt) \($0.answer.status)" } == [
+                "Go stopped", "Edited completed",
+            ])
+        #expect(model.requests.map(\.messages.count) == [1, 4, 6, 4, 4])
+        #expect(try await HTTP.send(page.call("DELETE", "/messages/a")).status == 204)
+        try await node.ask("More")
+        #expect(model.requests.last?.messages.map(\.text) == ["Edited", "Fine.", "More"])
+    }
+
     @Test("A reload resumes from the start of the answer, and a stop ends every reader")
     func resume() async throws {
         let model = ScriptedModel(.text("one two three"))
@@ -83,7 +106,7 @@ struct RouteTests {
         let cases: [(HTTPCall, String)] = [
             (page.call("POST", "", ["messages": []]), "has no message"),
             (page.call("POST", "", ["message": file]), "only text"),
-            (page.call("POST", "", ["trigger": "regenerate-message"]), "not supported"),
+            (page.call("POST", "", ["trigger": "regenerate-message"]), "has no message"),
             (page.call("GET", "/stream?message=x"), "unknown_message"),
             (page.call("GET", "/messages?limit=many"), "must be an integer"),
             (page.call("GET", "/other"), "no such route"),

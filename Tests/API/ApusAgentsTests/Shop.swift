@@ -19,6 +19,8 @@ final class Effects: Sendable {
 struct City: Codable { var city: String }
 
 struct Support: ChatAgent {
+    struct State: DurableState { var text: String = "" }
+
     struct Actions: ChatActionGroup {
         let chat = ChatActions<Support>()
         let column = QueryWithInput<String, [String]> { view, sql in

@@ -8,7 +8,7 @@ import { MessageBuilder, isBehind } from "./ui-message.js"
 /** @typedef {import("../types/index.js").ChatState} ChatState */
 /**
  * A prompt and its answer.
- * @typedef {{ prompt: ChatMessage, answer?: ChatMessage, isLocal?: boolean }} Exchange
+ * @typedef {{ prompt: ChatMessage, answer?: ChatMessage, isLocal?: boolean, number?: number }} Exchange
  */
 
 /** The state before the first response, and during server rendering. @type {ChatState} */
@@ -95,6 +95,23 @@ export class Chat {
     return id
   }
 
+  /**
+   * Replaces a prompt, deletes all later messages, and answers again.
+   * @param {string} id @param {string} content @returns {Promise<void>}
+   */
+  edit = (id, content) => this.#command("prompt", { content, id: uuid(), replacing: id })
+
+  /** Answers a prompt again, and deletes all later messages. @param {string} id @returns {Promise<void>} */
+  regenerate = id => this.#command("regenerateAnswer", id)
+
+  /** Deletes a prompt and its answer. @param {string} id @returns {Promise<void>} */
+  remove = async id => {
+    await this.#command("deleteExchange", id)
+    // The exchange can be older than the page that a refresh reads.
+    this.#exchanges = this.#exchanges.filter(({ prompt }) => prompt.id !== id && answerID(prompt.id) !== id)
+    this.#publish()
+  }
+
   /** Stops the running answer and all queued ones. @returns {Promise<void>} */
   stop = () => this.#command("stop", null)
 
@@ -121,7 +138,7 @@ export class Chat {
     this.#publish()
   }
 
-  /** @param {string} action @param {object | null} input */
+  /** @param {string} action @param {object | string | null} input */
   async #command(action, input) {
     this.#commandError = undefined
     this.#publish()
@@ -169,15 +186,21 @@ export class Chat {
     refreshing.isActive = false
   }
 
-  /** @param {{ messages: ChatMessage[], pending: string[], before?: number }} page */
-  #merge({ messages, pending, before }) {
+  /** @param {{ messages: ChatMessage[], pending: string[], before?: number, numbers?: number[] }} page */
+  #merge({ messages, pending, before, numbers }) {
     const known = new Map(this.#exchanges.map(exchange => [exchange.prompt.id, exchange]))
-    const stored = exchangesOf(messages).map(({ prompt, answer }) => {
-      const old = known.get(prompt.id)
+    const stored = exchangesOf(messages).map(({ prompt, answer }, index) => {
+      const [old, number] = [known.get(prompt.id), numbers?.[index]]
+      // A regenerated exchange keeps its ID, but has a new number.
+      if (old?.number !== number) {
+        this.#followed.get(prompt.id)?.abort()
+        this.#followed.delete(prompt.id)
+        return { prompt, answer, number }
+      }
       // A streamed answer is at least as new as this page.
       const isStreamed = old?.answer
         && (this.#followed.has(prompt.id) || pending.includes(answerID(prompt.id)))
-      return old && !old.isLocal && (isStreamed || !isUnfinished(old)) ? old : { prompt, answer }
+      return old && !old.isLocal && (isStreamed || !isUnfinished(old)) ? old : { prompt, answer, number }
     })
     const ids = new Set(stored.map(({ prompt }) => prompt.id))
     // Older exchanges are kept only if they adjoin the new page.

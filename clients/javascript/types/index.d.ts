@@ -326,6 +326,12 @@ export interface Chat {
   approve(id: string, approved: boolean, reason?: string): Promise<void>
   /** Prepends the previous page of the transcript to `messages`. */
   loadOlder(): Promise<void>
+  /** Replaces a prompt, deletes all later messages, and answers again. */
+  edit(id: string, content: string): Promise<void>
+  /** Answers a prompt again or retries its failed answer, and deletes all later messages. */
+  regenerate(id: string): Promise<void>
+  /** Deletes a prompt and its answer. */
+  remove(id: string): Promise<void>
 }
 
 export interface ChatState {

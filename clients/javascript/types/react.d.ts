@@ -97,7 +97,8 @@ export interface AgentOptions<Registry = any> {
   enabled?: boolean
 }
 
-export type AgentUse = ChatState & Pick<Chat, "send" | "stop" | "approve" | "loadOlder">
+export type AgentUse =
+  ChatState & Pick<Chat, "send" | "stop" | "approve" | "loadOlder" | "edit" | "regenerate" | "remove">
 
 export interface UseConnectionOptions<Registry = any, Name extends KindName<Registry> = any>
   extends ConnectionOptions<KindOf<Registry, Name>> {

@@ -1,15 +1,21 @@
 import Apus
 
 /// The agent library's SQL tables. They are created on first use, independently of the actor's `migrations`.
-enum AgentSchema {
+enum AgentSchema: String {
     /// The tables of every actor that calls a model.
-    case usage
+    case usage = "agent_usage"
     /// The additional tables of a chat.
-    case chat
+    case chat = "agent_exchanges"
+    /// The versions of a chat's `context:` that the model receives.
+    case contexts = "agent_contexts"
+    /// The parts of a conversation that are no longer sent, because the provider rejected them.
+    case repairs = "agent_repairs"
+    /// The tasks that this actor has given to other actors, or received from them.
+    case links = "agent_links"
 
     /// A statement that returns one row if the tables exist.
     var probe: SQL {
-        "SELECT 1 FROM sqlite_master WHERE name = \(self == .usage ? "agent_usage" : "agent_exchanges")"
+        "SELECT 1 FROM sqlite_master WHERE name = \(rawValue)"
     }
 
     func exists(in db: Database) throws -> Bool { try !db.rows(probe).isEmpty }
@@ -17,7 +23,21 @@ enum AgentSchema {
     func create(in db: Database) throws {
         guard try !exists(in: db) else { return }
         if self == .chat { try Self.usage.create(in: db) }
-        try db.execute(self == .usage ? Self.usageTables : Self.chatTables)
+        try db.execute(statements)
+    }
+
+    private var statements: SQL {
+        switch self {
+        case .usage: Self.usageTables
+        case .chat: Self.chatTables
+        case .contexts: "CREATE TABLE agent_contexts (exchange INTEGER, position INTEGER, text TEXT NOT NULL)"
+        case .repairs: "CREATE TABLE agent_repairs (exchange INTEGER, position INTEGER, omits_from INTEGER)"
+        case .links:
+            """
+            CREATE TABLE agent_links (id TEXT PRIMARY KEY, link TEXT NOT NULL);
+            CREATE TABLE agent_callers (id TEXT PRIMARY KEY, address TEXT NOT NULL)
+            """
+        }
     }
 
     private static let usageTables: SQL = """

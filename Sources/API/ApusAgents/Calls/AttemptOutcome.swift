@@ -32,6 +32,18 @@ struct AttemptFailureReason: Codable, Sendable {
     var isRejection = false
     /// Whether the run was interrupted, by a crash for example, instead of the request failing.
     var isInterruption = false
+    /// Whether another model is configured after the one that failed. It is recorded for the replay.
+    var hasFallback: Bool?
+    /// Whether the status indicates that the provider objects to the content of the request.
+    var blamesContent: Bool?
+
+    /// Whether the provider no longer accepts reasoning that it signed, usually after its prefix changed.
+    var blamesReasoning: Bool {
+        blamesContent == true
+            && ["signature", "thinking", "reasoning", "encrypted"].contains {
+                message.lowercased().contains($0)
+            }
+    }
 
     static let interruption = AttemptFailureReason(
         code: .interrupted, message: "the run was interrupted during the attempt", isInterruption: true)
@@ -43,6 +55,7 @@ extension AttemptFailureReason {
         self.init(
             code: known?.code ?? .unavailable, message: (known?.message ?? "\(error)").clipped(to: 2_000),
             isRejection: known?.status != nil)
+        if code == .invalidRequest, [400, 422].contains(known?.status) { blamesContent = true }
         switch (error as? any RetryAdvising)?.retryAdvice ?? .byPolicy {
         case .byPolicy: break
         case .never: isRetryable = false
@@ -60,19 +73,46 @@ struct RetryState: Codable, Sendable {
     private var failures = 0
     private var interruptions = 0
 
-    var attempts: Int { failures + interruptions }
+    /// The attempts that were followed by a changed request, which do not use up a retry.
+    private var redirections: Int?
+    /// The index of the fallback model for the next attempt, or `nil` for the first model.
+    private(set) var fallback: Int?
+    /// The failure of an earlier model in this round that a retry can overcome.
+    private var transient: AttemptFailureReason?
+    /// The reason why the last output was invalid, which the next request tells the model.
+    private(set) var correction: String?
+    /// Whether requests omit signed reasoning, because the provider has rejected it.
+    var omitsReasoning: Bool?
+
+    var attempts: Int { failures + interruptions + (redirections ?? 0) }
+
+    /// Counts a failed attempt that is followed by a different request.
+    mutating func redirect() { redirections = (redirections ?? 0) + 1 }
 
     /// Counts a failed attempt, and returns the delay before the next one.
     /// - Parameter chance: A number in `0..<1` that determines the jitter.
     mutating func delay(
         after reason: AttemptFailureReason, policy: RetryPolicy, chance: Double
     ) throws(ModelCallFailed) -> Duration {
+        var reason = reason
+        if reason.message.hasPrefix(ModelResponse.mismatchPrefix) { correction = reason.message }
         if reason.isInterruption {
             interruptions += 1
             if interruptions < Self.interruptionsMax { return .zero }
+        } else if reason.hasFallback == true {
+            redirect()
+            fallback = (fallback ?? -1) + 1
+            if reason.isRetryable { transient = reason }
+            return .zero
         } else {
+            if !reason.isRetryable, let transient { reason = transient }
+            (fallback, transient) = (nil, nil)
             failures += 1
             if reason.isRetryable, !policy.isExhausted(after: UInt64(failures)) {
+                // Rate limits are usually per minute, so the default retries must outlast that window.
+                if reason.code == .rateLimited, reason.retryAfter == nil, policy == ModelOptions().retry {
+                    return .seconds(Double(1 << failures) * (1 + chance / 4))
+                }
                 return reason.retryAfter ?? policy.delay(after: UInt64(failures), chance: chance)
             }
         }

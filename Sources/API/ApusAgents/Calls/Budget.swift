@@ -39,6 +39,8 @@ public struct Usage: Hashable, Sendable, Codable {
     public var outputTokens = 0
     /// The part of ``inputTokens`` that was read from the provider's cache.
     public var cachedInputTokens = 0
+    /// The part of ``outputTokens`` that was reasoning, or `nil` if no provider has reported any.
+    public var reasoningTokens: Int?
 
     /// Creates a value with no usage.
     public init() {}

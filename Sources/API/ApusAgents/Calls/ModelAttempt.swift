@@ -29,7 +29,8 @@ final class ModelAttempt: Sendable {
     func admit(
         _ request: ModelRequest, in scope: String, isRetry: Bool, db: Database
     ) throws -> UsageLedger.Admission {
-        let admission = try UsageLedger(db: db).admit(request, in: scope, isRetry: isRetry)
+        var request = request
+        let admission = try UsageLedger(db: db).admit(&request, in: scope, isRetry: isRetry)
         if case .admitted(let id) = admission { state.withLock { $0 = State(id: id, request: request) } }
         return admission
     }
@@ -140,6 +141,7 @@ extension Workflow {
     /// Sends an admitted attempt in a step, and commits its usage together with `commit`.
     mutating func send<Value>(
         _ attempt: ModelAttempt, id: Int, to model: any ChatModel, _ options: ModelOptions,
+        after retries: RetryState,
         observer: ModelAttempt.Observer? = nil, accept: @escaping @Sendable (ModelResponse) throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void
     ) async throws -> AttemptOutcome<Value>.Result {
@@ -149,7 +151,16 @@ extension Workflow {
             Self.modelStep, limit: options.limit, retry: retry, timeout: options.silence
         ) {
             (step: StepAttempt) in
-            try await attempt.send(to: model, options, step: step, observer: observer, accept: accept)
+            let models = ([model] + options.fallbacks).dropFirst((retries.fallback ?? -1) + 1)
+            var outcome = try await attempt.send(
+                to: models.first ?? model, options, step: step, observer: observer, accept: accept)
+            if models.count > 1, case .failure(var reason) = outcome.result, reason.blamesContent == nil,
+                reason.code != .invalidRequest || reason.isRejection
+            {
+                reason.hasFallback = true
+                outcome.result = .failure(reason: reason)
+            }
+            return outcome
         } commit: { turn, outcome in
             try UsageLedger(db: turn.db).settle(id, outcome)
             if case .success(let value) = outcome.result { try commit(&turn, value) }

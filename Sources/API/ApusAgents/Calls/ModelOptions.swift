@@ -16,6 +16,8 @@ public struct ModelOptions: Sendable {
     /// The concurrency or rate limit for requests. A provider's `Retry-After` header delays all calls that
     /// share the limit's key.
     public var limit: StepLimit?
+    /// The models to try, in order, when a request to the first model fails.
+    public var fallbacks: [any ChatModel] = []
 
     /// Creates options. Each parameter sets the property of the same name.
     public init(

@@ -45,10 +45,7 @@ struct UsageLedger {
     }
 
     static func usageQuery(_ scope: String) -> SQL {
-        """
-        SELECT steps, attempts, input_tokens, output_tokens, cached_input_tokens
-        FROM agent_usage WHERE scope = \(scope)
-        """
+        "SELECT * FROM agent_usage WHERE scope = \(scope)"
     }
 
     func usage(of scope: String) throws -> Usage {
@@ -101,8 +98,12 @@ struct UsageLedger {
         }
         var granted = limit
         let reserved = try reservations()
+        var callers = 0
         for (name, budget) in try lineage(of: scope) {
-            let used = try usage(of: name)
+            // Each enclosing loop needs one more step to answer with the result.
+            if name != Self.rootScope { callers += 1 }
+            var used = try usage(of: name)
+            used.steps += callers
             let committed = used.including(reserved[name])
             let available = Budget(
                 steps: share(of: budget.steps, used: used.steps, committed: committed.steps),
@@ -118,8 +119,25 @@ struct UsageLedger {
 
     /// Replaces a grant with the usage of its holder. Does nothing if the grant is already settled.
     func settle(grant id: String, _ usage: Usage) throws {
-        try add(usage, to: try lineage(of: Self.scope(ofGrant: id)).map(\.name))
-        _ = try close(Self.scope(ofGrant: id))
+        guard try grant(id) != nil else { return }
+        try charge(usage, to: Self.scope(ofGrant: id))
+        try release(grant: id)
+    }
+
+    /// Ends a grant without any usage.
+    func release(grant id: String) throws { _ = try close(Self.scope(ofGrant: id)) }
+
+    /// Returns the IDs of the unsettled grants that belong to answers.
+    func grantsOfAnswers() throws -> [String] {
+        try db.query(String.self, "SELECT substr(scope, 7) FROM agent_usage WHERE scope GLOB 'grant-*'")
+            .filter { id in
+                try lineage(of: Self.scope(ofGrant: id)).contains { $0.name.hasPrefix("exchange-") }
+            }
+    }
+
+    /// Adds usage to a scope and its ancestors, or only to the actor if the scope is closed.
+    func charge(_ usage: Usage, to scope: String) throws {
+        try add(usage, to: try lineage(of: scope).map(\.name) + [Self.rootScope])
     }
 
     /// The budgets of the unsettled grants below each scope.
@@ -137,13 +155,23 @@ struct UsageLedger {
     // MARK: Attempts
 
     /// Counts an attempt that is about to be sent, unless a budget is exhausted.
-    func admit(_ request: ModelRequest, in scope: String, isRetry: Bool) throws -> Admission {
+    ///
+    /// The last step that the budgets allow may not call tools, so that the model answers.
+    func admit(_ request: inout ModelRequest, in scope: String, isRetry: Bool) throws -> Admission {
         let scopes = try lineage(of: scope)
         let reserved = try reservations()
-        for (name, budget) in scopes where budget != .unlimited {
+        var callers = 0
+        for (name, budget) in scopes {
+            // Each enclosing loop needs one more step to answer with the result.
+            if name != scope, name != Self.rootScope { callers += 1 }
+            guard budget != .unlimited else { continue }
             let usage = try usage(of: name).including(reserved[name])
-            if usage.totalTokens >= budget.tokens ?? .max || !isRetry && usage.steps >= budget.steps ?? .max {
+            let (steps, stepsMax) = (usage.steps + callers + (isRetry ? 0 : 1), budget.steps ?? .max)
+            if usage.totalTokens >= budget.tokens ?? .max || !isRetry && steps > stepsMax {
                 return .denied(error: BudgetExceeded(budget: budget, usage: usage))
+            }
+            if steps >= stepsMax, !request.tools.isEmpty, request.toolChoice == .automatic {
+                request.toolChoice = .disabled
             }
         }
         var charge = Usage()
@@ -202,6 +230,7 @@ struct UsageLedger {
         correction.inputTokens = tokens.inputTokens - open.inputTokens
         correction.outputTokens = tokens.outputTokens
         correction.cachedInputTokens = tokens.cachedInputTokens
+        correction.reasoningTokens = tokens.reasoningTokens
         try add(correction, to: try lineage(of: open.scope).map(\.name))
     }
 
@@ -228,6 +257,18 @@ struct UsageLedger {
                 cached_input_tokens = cached_input_tokens + \(usage.cachedInputTokens)
             WHERE scope IN (\(scopes))
             """)
+        guard let reasoning = usage.reasoningTokens else { return }
+        // The column is added on first use, because earlier releases created the table without it.
+        if try db.rows("SELECT 1 FROM sqlite_master WHERE name = 'agent_usage' AND sql LIKE '%reasoning%'")
+            .isEmpty
+        {
+            try db.execute("ALTER TABLE agent_usage ADD COLUMN reasoning_tokens INTEGER")
+        }
+        try db.execute(
+            """
+            UPDATE agent_usage SET reasoning_tokens = coalesce(reasoning_tokens, 0) + \(reasoning)
+            WHERE scope IN (\(scopes))
+            """)
     }
 }
 
@@ -251,7 +292,8 @@ extension TokenUsage {
         func bound(_ count: Int) -> Int { min(max(0, count), 1 << 32) }
         return TokenUsage(
             inputTokens: bound(inputTokens), outputTokens: bound(outputTokens),
-            cachedInputTokens: bound(cachedInputTokens))
+            cachedInputTokens: bound(cachedInputTokens)
+        ).reasoning(reasoningTokens.map(bound))
     }
 }
 

@@ -29,12 +29,16 @@ extension Workflow {
     }
 
     mutating func reserveBudget(
-        _ name: String, upTo limit: Budget, id: String, shares: Int
+        _ name: String, upTo limit: Budget, id: String, shares: Int,
+        granted: @escaping @Sendable (inout Turn<Definition>, _ scope: String) throws -> Void = { _, _ in }
     ) async throws -> BudgetGrant {
         let toolScope = UsageLedger.toolScope
         let reservation: UsageLedger.Reservation = try await turn(name) { turn in
             let ledger = UsageLedger(db: turn.db)
-            return try ledger.reserve(limit, shares: shares, as: id, in: try ledger.enclosingScope(toolScope))
+            let scope = try ledger.enclosingScope(toolScope)
+            let reservation = try ledger.reserve(limit, shares: shares, as: id, in: scope)
+            if case .granted = reservation { try granted(&turn, scope) }
+            return reservation
         }
         switch reservation {
         case .granted(let budget): return BudgetGrant(id: id, budget: budget)

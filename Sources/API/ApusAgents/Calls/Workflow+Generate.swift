@@ -41,8 +41,10 @@ extension Workflow {
         options: ModelOptions = ModelOptions()
     ) async throws -> Generation<Output> {
         let schema = TypedSchema(output)
+        try await reject(schema.problem, unlessRecorded: "\(name)-budget")
         let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
-            try $0.output(schema)
+            // A replay decodes recorded responses too, so the loop checks the finish reason.
+            try ModelResponse(message: $0.message, finishReason: .stop).output(schema)
         }
         let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)
         return try await loop.run(name, request, in: &self)
@@ -61,6 +63,7 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
     ) async throws -> Generation<Output> {
         let toolbox = try await Toolbox(tools, name: "\(name)-tools", in: &workflow)
         try toolbox.rejectApprovals()
+        try await workflow.reject(toolbox.problem, unlessRecorded: "\(name)-budget")
         let (scope, outer) = ("generate-\(workflow.uuid())", UsageLedger.toolScope)
         try await workflow.turn("\(name)-budget") { turn in
             let ledger = UsageLedger(db: turn.db)
@@ -70,12 +73,20 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
         var request = request
         request.tools = toolbox.definitions
         var round = 0
+        let isTyped = request.outputSchema != nil
         while true {
             let response: ModelResponse = try await workflow.callModel(
                 round == 0 ? name : "\(name)-\(round)", model, request, options, scope: scope
             ) { response in
-                if response.message.toolCalls.isEmpty { _ = try decode(response) }
-                return response
+                let hasCalls = !response.message.toolCalls.isEmpty
+                // Partial text is returned with its finish reason.
+                if let failure = response.failure,
+                    hasCalls ? response.finishReason != .length : isTyped || response.message.text.isEmpty
+                {
+                    throw failure
+                }
+                if !hasCalls { _ = try decode(response) }
+                return toolbox.screened(response)
             }
             request.messages.append(response.message)
             let calls = response.message.toolCalls
@@ -92,6 +103,7 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
                 branch, call in
                 try await toolbox.run(
                     ToolCallContext(call: call, delegations: delegations, usageScope: scope), in: &branch)
+                    ?? .changed
             }
             request.messages.append(.tool(zip(calls, outputs).map { $1.result(of: $0) }))
             round += 1

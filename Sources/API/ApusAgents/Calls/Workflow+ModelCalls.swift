@@ -24,11 +24,18 @@ extension Workflow {
         options: ModelOptions = ModelOptions()
     ) async throws -> Output {
         let schema = TypedSchema(output)
+        try await reject(schema.problem, unlessRecorded: name)
         var request = request
         request.outputSchema = schema.json
         return try await callModel(name, model, request, options, scope: UsageLedger.toolScope) {
             try $0.output(schema)
         }
+    }
+
+    /// Throws for an incomplete schema, unless earlier code has already passed this point.
+    func reject(_ problem: String?, unlessRecorded name: String) async throws {
+        guard let problem, try await remainingOperations()[name] == nil else { return }
+        throw InvalidTools(description: problem)
     }
 
     mutating func callModel<Value: Codable & Sendable>(
@@ -37,6 +44,7 @@ extension Workflow {
     ) async throws -> Value {
         let result: CallResult<Value> = try await loop(name, state: RetryState()) { loop, retries in
             let (attempt, isRetry) = (ModelAttempt(), retries.attempts > 0)
+            let request = request.revised(after: retries)
             try await loop.reserveModelCall(options, before: "count")
             let admission: UsageLedger.Admission = try await loop.turn("count") { turn in
                 let scope = try UsageLedger(db: turn.db).enclosingScope(scope)
@@ -46,9 +54,14 @@ extension Workflow {
             case .denied(let error): return .done(.denied(error: error))
             case .admitted(let id):
                 switch try await loop.send(
-                    attempt, id: id, to: model, options, accept: accept, commit: { _, _ in })
+                    attempt, id: id, to: model, options, after: retries, accept: accept, commit: { _, _ in })
                 {
                 case .success(let value): return .done(.success(value: value))
+                case .failure(let reason)
+                where reason.blamesReasoning && request.messages.contains { $0.portable != $0 }:
+                    retries.redirect()
+                    retries.omitsReasoning = true
+                    return .again
                 case .failure(let reason):
                     do { try await loop.backOff(after: reason, &retries, options) } catch let error
                         as ModelCallFailed
@@ -64,6 +77,20 @@ extension Workflow {
         case .failed(let error): throw error
         case .denied(let error): throw error
         }
+    }
+}
+
+extension ModelRequest {
+    fileprivate func revised(after retries: RetryState) -> ModelRequest {
+        var request = self
+        if retries.omitsReasoning == true {
+            request.messages = messages.map(\.portable).filter { !$0.parts.isEmpty }
+        }
+        if let correction = retries.correction {
+            request.messages.append(
+                .user("Your previous response was discarded, because \(correction). Try again."))
+        }
+        return request
     }
 }
 

@@ -51,7 +51,11 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
         try await output([.start(id: exchange.id)])
         var hasStreamEnded = false
         while true {
-            var row = try await self.exchange(id: exchange.id)
+            // A regenerated answer has the same ID, but another number.
+            let current = try await exchanges(ExchangeRow.query(where: "number = \(exchange.number)")).first
+            guard var row = current, row.promptID == exchange.promptID else {
+                throw ActorError("unknown_message", "the chat has no prompt \"\(exchange.id)\"")
+            }
             let stored = try await parts(of: cursor.step)
             let isOver = row.status.isFinished || row.position > cursor.step.position
             if stored != nil || isOver { try await output(cursor.reconcile(with: stored ?? [])) }

@@ -33,6 +33,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     private let model: any ChatModel
     /// The latest attempt of this execution, whose usage is settled if a stop cancels its step.
     private let latestAttempt = Mutex<ModelAttempt?>(nil)
+    /// The number of deleted exchanges when the latest summary was planned.
+    private let deletedAtPlan: Mutex<Int?> = .init(nil)
 
     init(exchange: Int, planner: StepPlanner, model: any ChatModel) {
         self.exchange = exchange
@@ -91,7 +93,11 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         try await workflow.reserveModelCall(planner.options.model, before: "plan")
         let plan: StepPlanner.Plan = try await workflow.turn("plan") { [self, progress] turn in
             latestAttempt.withLock { $0 = attempt }
-            return try planner.plan(exchange, progress, toolbox, attempt, in: &turn)
+            let plan = try planner.plan(exchange, progress, toolbox, attempt, in: &turn)
+            if case .summarize = plan, let count = try Transcript(db: turn.db).deletedCount() {
+                deletedAtPlan.withLock { $0 = count }
+            }
+            return plan
         }
         let calls: [PendingCall]
         switch plan {
@@ -100,8 +106,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         case .summarize(let id, let lastCovered, let tokens):
             try await summarize(attempt, id, through: lastCovered, tokens, &progress, &workflow)
             return .again
-        case .respond(let id, let key, let tokens):
-            switch try await respond(attempt, id, at: key, toolbox, &workflow) {
+        case .respond(let id, let key, let tokens, let repair):
+            (progress.repair, progress.rejection) = (repair, nil)
+            switch try await respond(attempt, id, at: key, progress, toolbox, &workflow) {
             case .success(let reply): calls = reply.calls(in: key)
             case .failure(let reason):
                 if reason.code == .contextTooLong, planner.options.compaction != nil,
@@ -110,31 +117,53 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     progress.rejectedTokens = tokens
                     return .again
                 }
+                // A fallback model's objection is no reason to remove messages that the first model accepts.
+                if reason.blamesContent == true || reason.code == .contextTooLong, !reason.isRetryable,
+                    progress.retries.fallback == nil || reason.blamesReasoning && repair == nil
+                {
+                    progress.retries.redirect()
+                    progress.rejection = reason
+                    return .again
+                }
                 try await workflow.backOff(after: reason, &progress.retries, planner.options.model)
                 return .again
             }
         }
-        (progress.retries, progress.rejectedTokens) = (RetryState(), .max)
+        (progress.retries, progress.rejectedTokens, progress.repair) = (RetryState(), .max, nil)
         guard !calls.isEmpty, !calls.contains(where: \.isWorkflow) else { return .done(calls) }
         try await CallRunner(toolbox: toolbox, watchesForStop: false).run(calls, in: &workflow)
         return .again
     }
 
     private func respond(
-        _ attempt: ModelAttempt, _ id: Int, at key: MessageKey, _ toolbox: Toolbox<Definition>,
+        _ attempt: ModelAttempt, _ id: Int, at key: MessageKey, _ progress: CallProgress,
+        _ toolbox: Toolbox<Definition>,
         _ workflow: inout Workflow<Definition>
     ) async throws -> AttemptOutcome<Reply>.Result {
         let writer = LiveWriter(key)
         return try await workflow.send(
-            attempt, id: id, to: model, planner.options.model,
+            attempt, id: id, to: model, planner.options.model, after: progress.retries,
             observer: { try await writer.write($0, in: $1) },
             accept: { response in
-                let treatments = response.message.toolCalls.prefix(Self.callsMax).map {
+                let response = toolbox.screened(response)
+                // After tool results, a model may have nothing to add.
+                if key.position == 1, response.finishReason.isNormal, response.message.toolCalls.isEmpty,
+                    response.message.text.allSatisfy(\.isWhitespace)
+                {
+                    throw ModelError(.invalidResponse, "the response is empty")
+                }
+                // Calls that the output limit cut get error results, so that the model can try again.
+                let continues = response.finishReason.isNormal || response.finishReason == .length
+                let treatments = response.message.toolCalls.prefix(continues ? Self.callsMax : 0).map {
                     Reply.Treatment(
                         needsApproval: toolbox.needsApproval($0), isWorkflow: toolbox.isWorkflow($0))
                 }
                 return Reply(response: response, treatments: treatments, tag: writer.tag)
-            }, commit: { [self] turn, reply in try store(reply, at: key, in: &turn) })
+            },
+            commit: { [self] turn, reply in
+                if reply.response.finishReason != .contentFilter { try progress.repair?.store(in: turn.db) }
+                try store(reply, at: key, in: &turn)
+            })
     }
 
     private func store(_ reply: Reply, at key: MessageKey, in turn: inout Turn<Definition>) throws {
@@ -145,12 +174,13 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             return
         }
         try turn.insert(reply.response.message.parts, at: key)
-        guard count > 0 else { return try turn.end(row, as: .completed, reason: reply.response.finishReason) }
+        let error = reply.response.failure?.message
+        let omission = error ?? "a response can have at most \(Self.callsMax) tool calls"
         for place in 0..<count {
             let isAllowed = place < reply.treatments.count
             let state: ToolUse.State =
                 !isAllowed ? .failed : reply.treatments[place].needsApproval ? .awaitingApproval : .running
-            let output = isAllowed ? nil : "Not run: a response can have at most \(Self.callsMax) tool calls."
+            let output = isAllowed ? nil : "Not run: \(omission)."
             try turn.db.execute(
                 """
                 INSERT INTO agent_calls \
@@ -158,7 +188,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 """
             )
         }
-        turn.publish(.changed, in: key)
+        guard reply.treatments.isEmpty else { return try turn.noteChange(of: key) }
+        try turn.end(
+            row, as: error == nil ? .completed : .failed, error: error, reason: reply.response.finishReason)
     }
 
     private func summarize(
@@ -167,15 +199,20 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     ) async throws {
         let options = planner.options
         let result: AttemptOutcome<String>.Result = try await workflow.send(
-            attempt, id: id, to: options.compaction?.model ?? model, options.model,
+            attempt, id: id, to: options.compaction?.model ?? model, options.model, after: progress.retries,
             accept: { response in
+                if let failure = response.failure { throw failure }
                 let text = response.message.text
                 if text.allSatisfy(\.isWhitespace) {
                     throw ModelError(.invalidResponse, "the summary is empty")
                 }
                 return text
             },
-            commit: { turn, text in
+            commit: { [self] turn, text in
+                // The summary may describe a message that the user has deleted in the meantime.
+                guard try Transcript(db: turn.db).deletedCount() == deletedAtPlan.withLock({ $0 }) else {
+                    return
+                }
                 try turn.db.execute(
                     """
                     INSERT OR REPLACE INTO agent_summaries \

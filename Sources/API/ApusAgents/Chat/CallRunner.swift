@@ -24,7 +24,8 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     ) async throws {
         let key = pending.key
         if pending.needsApproval, try await !isApproved(key, &workflow) { return }
-        let site = ToolCallContext<Definition>(call: pending.call, delegations: delegations) { turn, output in
+        let site = ToolCallContext<Definition>(call: pending.call, delegations: delegations, key: key) {
+            turn, output in
             let changes = try turn.db.execute(
                 """
                 UPDATE agent_calls SET state = \(output.isError ? ToolUse.State.failed : .succeeded),
@@ -32,14 +33,14 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
                 WHERE \(key.condition) AND state = 'running'
                 """)
             guard changes.changedRows > 0 else { return false }
-            turn.publish(.changed, in: key.message)
+            try turn.noteChange(of: key.message)
             return true
         }
-        try await toolbox.run(site, in: &workflow) { [watchesForStop] scope, work in
+        let output = try await toolbox.run(site, in: &workflow) { [watchesForStop] scope, work in
             watchesForStop ? try await Self.runUntilStopped(key, work, &scope) : try await work(&scope)
         }
         // The stored result is final, even if the run is rolled back while other calls continue.
-        if pending.isWorkflow { try await workflow.rollbackCheckpoint("result-stored") }
+        if pending.isWorkflow, output != nil { try await workflow.rollbackCheckpoint("result-stored") }
     }
 
     /// Waits for the decision on a call. The decision is read from the database; a signal only triggers the

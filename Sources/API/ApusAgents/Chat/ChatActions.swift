@@ -22,8 +22,22 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
 
     /// Approves or denies a tool call.
     public let approve = ActorAsyncAction<Definition, Approval, NoOutput> { context, approval in
-        try await context.decide([approval])
+        try await context.decide([approval], as: context.caller)
     }
+
+    /// Deletes the prompt with the given ID, and its answer.
+    public let deleteExchange: ActorAction<Definition, String, NoOutput> = .init { turn, id in
+        try turn.deleteExchange(id: id)
+    }
+
+    /// Answers the prompt with the given ID again, and deletes all later exchanges.
+    public let regenerateAnswer: ActorAction<Definition, String, NoOutput> = .init { turn, id in
+        try turn.regenerateAnswer(id: id)
+    }
+
+    let subAgent: ActorAsyncAction<Definition, SubAgentRequest, SubAgentRequest.Status> = .init(
+        name: SubAgentRequest.action
+    ) { context, request in try await context.perform(request) }
 
     /// Returns a page of the transcript.
     public let transcript = ActorQueryWithInput<Definition, TranscriptPage?, [Exchange]> { view, page in
@@ -85,6 +99,10 @@ extension ChatActionGroup {
     public var stop: ActorAction<Definition, ChatActions<Definition>.Stop?, [String]> { chat.stop }
     /// Shorthand for `chat.approve`.
     public var approve: ActorAsyncAction<Definition, Approval, NoOutput> { chat.approve }
+    /// Shorthand for `chat.deleteExchange`.
+    public var deleteExchange: ActorAction<Definition, String, NoOutput> { chat.deleteExchange }
+    /// Shorthand for `chat.regenerateAnswer`.
+    public var regenerateAnswer: ActorAction<Definition, String, NoOutput> { chat.regenerateAnswer }
     /// Shorthand for `chat.transcript`.
     public var transcript: ActorQueryWithInput<Definition, TranscriptPage?, [Exchange]> { chat.transcript }
     /// Shorthand for `chat.usage`.

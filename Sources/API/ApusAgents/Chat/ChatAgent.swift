@@ -86,7 +86,7 @@ extension ChatEventGroup {
 
 /// The events of a chat.
 public struct ChatEvents: ChatEventGroup {
-    /// The ID of each accepted prompt, so that other clients can follow its answer.
+    /// The ID of each accepted or deleted prompt, so that other clients can follow the conversation.
     public let prompted = Event<String>()
 
     /// Returns `self`, so that an agent can use this type directly.
@@ -97,7 +97,7 @@ public struct ChatEvents: ChatEventGroup {
 }
 
 /// Wakes a part of the run after a command has changed the database. A signal cannot approve a call.
-enum ChatSignal: Hashable, Codable, Sendable, InternalMessage {
+package enum ChatSignal: Hashable, Codable, Sendable, InternalMessage {
     /// An exchange is waiting to be answered.
     case submitted
     case stopped(exchange: Int)

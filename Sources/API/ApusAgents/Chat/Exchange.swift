@@ -21,6 +21,8 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
     public var whenBusy: BusyPolicy?
     /// A further limit for this answer. It cannot raise the chat's own budgets.
     public var budget: Budget?
+    /// The ID of a prompt to edit. That exchange and all later ones are deleted first.
+    public var replacing: String?
 
     /// Creates a prompt with the text `content`.
     public init(_ content: String, id: String? = nil, whenBusy: BusyPolicy? = nil, budget: Budget? = nil) {
@@ -56,7 +58,7 @@ public struct Answer: Hashable, Sendable, Codable {
     public var text: String
     /// The error message, if the status is `failed`.
     public var error: String?
-    /// The finish reason of the last model response, if the answer is completed.
+    /// The finish reason of the last model response, if that response ended the answer.
     public var finishReason: ModelResponse.FinishReason?
     /// The model usage of this answer.
     public var usage: Usage
@@ -110,6 +112,8 @@ public struct ToolUse: Hashable, Sendable, Codable {
     public var isApproved: Bool?
     /// The result or error message that the model receives.
     public var output: String?
+    /// For a sub-agent's call that needs approval, the ID of the call that waits for the sub-agent.
+    public var parentID: String?
 }
 
 /// A decision about a tool call that awaits approval.
@@ -136,8 +140,10 @@ extension [Exchange.Part] {
 
     /// Whether the step can only continue after an approval.
     var isPaused: Bool {
-        let states = toolUses.map(\.state)
-        return states.contains(.awaitingApproval) && !states.contains(.running)
+        let uses = toolUses
+        let waiting = uses.filter { $0.state == .awaitingApproval }
+        return !waiting.isEmpty
+            && uses.allSatisfy { use in use.state != .running || waiting.contains { $0.parentID == use.id } }
     }
 
     /// Appends a part, and merges it into the last part if both are text or both are reasoning.

@@ -35,40 +35,71 @@ struct ModelContext {
         var text: String
     }
 
-    /// The limit for each message or tool result in a request for a summary.
-    private static let excerptBytesMax = 16 << 10
+    /// The size below which a message or a tool result is never shortened.
     private static let excerptBytesMin = 256
 
     private let summary: Summary?
     /// The current prompt, if the summary covers it. The model always receives its exact words.
     private let coveredPrompt: StoredMessage?
-    private let recent: [StoredMessage]
+    private var recent: [StoredMessage]
 
     /// Loads the context of an exchange. Prompts that are queued behind the exchange are excluded.
-    init(exchange: Int, db: Database) throws {
+    init(exchange: Int, trying repair: ContextRepair?, db: Database) throws {
         let transcript = Transcript(db: db)
-        summary = try db.first(
-            Summary.self,
-            """
-            SELECT exchange, position, text FROM agent_summaries \
-            ORDER BY exchange DESC, position DESC LIMIT 1
-            """
-        )
-        recent = try transcript.messages(
+        summary =
+            repair?.omitsFrom == 0
+            ? nil
+            : try db.first(
+                Summary.self,
+                """
+                SELECT exchange, position, text FROM agent_summaries \
+                ORDER BY exchange DESC, position DESC LIMIT 1
+                """
+            )
+        let stored = try transcript.messages(
             where: """
                 (exchange, position) > (\(summary?.exchange ?? 0), \(summary?.position ?? 0))
                 AND exchange <= \(exchange)
                 """)
+        recent = try ContextFilter(from: summary?.exchange ?? 0, trying: repair, db: db).apply(to: stored)
         coveredPrompt =
             summary?.exchange == exchange
             ? try transcript.message(MessageKey(exchange: exchange, position: 0)) : nil
     }
 
-    var messages: [ChatMessage] {
+    /// Whether a message has provider-specific data, which can be bound to everything before it.
+    var hasProviderData: Bool {
+        recent.lazy.flatMap(\.message.parts).contains { part in
+            switch part {
+            case .reasoning(let reasoning): reasoning.providerFields != nil
+            case .opaque: true
+            default: false
+            }
+        }
+    }
+
+    /// Shortens tool results, which a summary cannot do for the last message.
+    mutating func clipResults(toFit tokensMax: Int) {
+        guard tokens > tokensMax, let last = recent.indices.last else { return }
+        let limit = max(Self.excerptBytesMin, 4 * tokensMax / max(1, recent[last].calls.count))
+        for (index, call) in recent[last].calls.enumerated() {
+            recent[last].calls[index].row.output = call.row.output?.clipped(to: limit)
+        }
+    }
+
+    /// Returns the messages, with each update before the first step that received it.
+    func messages(with updates: ArraySlice<ContextVersion> = []) -> [ChatMessage] {
         let introduction = summary.map {
             [ChatMessage.user("Summary of the earlier conversation:\n\($0.text)")]
         }
-        return (introduction ?? []) + (coveredPrompt?.modelMessages ?? []) + recent.flatMap(\.modelMessages)
+        var (messages, updates) = ((introduction ?? []) + (coveredPrompt?.modelMessages ?? []), updates)
+        for stored in recent {
+            while let next = updates.first, next.step <= stored.key {
+                messages.append(updates.removeFirst().message)
+            }
+            messages += stored.modelMessages
+        }
+        return messages + updates.map(\.message)
     }
 
     var tokens: Int { estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + recent.contentBytes) }
@@ -108,7 +139,9 @@ struct ModelContext {
 
     /// Renders a message as plain text, so that the request needs no tool definitions.
     private static func excerpt(of stored: StoredMessage, bytesMax: Int) -> String {
-        let limit = min(max(bytesMax / (1 + 2 * stored.calls.count), excerptBytesMin), excerptBytesMax)
+        let limit =
+            [stored].contentBytes <= bytesMax
+            ? bytesMax : max(bytesMax / (1 + 2 * stored.calls.count), excerptBytesMin)
         var lines = ["\(stored.message.role): \(stored.message.text.clipped(to: limit))"]
         for (call, row) in stored.calls {
             lines.append("tool call \(call.name): \(call.arguments.clipped(to: limit))")

@@ -22,6 +22,10 @@ struct CallProgress: Codable, Sendable {
     var skipsCompaction = false
     /// The size of the last context that the provider rejected as too long.
     var rejectedTokens = Int.max
+    /// The rejection of the last request, for which the next plan finds a smaller conversation.
+    var rejection: AttemptFailureReason?
+    /// The reduction that is being tried.
+    var repair: ContextRepair?
 
     /// Handles a context that the provider rejected as too long, and returns whether to try a shorter one.
     mutating func shrink(from tokens: Int) -> Bool {
@@ -37,7 +41,7 @@ struct StepPlanner: Sendable {
     enum Plan: Codable, Sendable {
         /// The answer is finished.
         case end
-        case respond(attempt: Int, step: MessageKey, contextTokens: Int)
+        case respond(attempt: Int, step: MessageKey, contextTokens: Int, repair: ContextRepair?)
         case summarize(attempt: Int, lastCovered: MessageKey, contextTokens: Int)
         /// The run was restarted while these calls were unfinished.
         case resume(calls: [PendingCall])
@@ -69,12 +73,24 @@ struct StepPlanner: Sendable {
             try turn.db.execute(
                 "UPDATE agent_exchanges SET position = \(row.position) WHERE number = \(exchange)")
         }
-        let context = try ModelContext(exchange: exchange, db: turn.db)
-        let summary = summaryRequest(context, progress)
-        let request =
-            try summary?.request
-            ?? ModelRequest(
-                system: systemPrompt(turn.db), messages: context.messages, tools: toolbox.definitions)
+        var (repair, error) = (progress.repair, toolbox.problem)
+        if let reason = progress.rejection {
+            repair = try nextRepair(after: repair, reason, at: row.step, turn.db)
+            if repair == nil {
+                error =
+                    ModelCallFailed(
+                        code: reason.code, message: reason.message, attempts: progress.retries.attempts
+                    ).description
+            }
+        }
+        if let error {
+            try turn.interrupt(row, as: .failed, error: error)
+            return .end
+        }
+        var context = try ModelContext(exchange: exchange, trying: repair, db: turn.db)
+        let summary = repair == nil ? summaryRequest(context, progress) : nil
+        if summary == nil, let limit = progress.contextTokensMax { context.clipResults(toFit: limit) }
+        let request = try summary?.request ?? request(context, toolbox.definitions, at: row.step, turn.db)
         // A summary costs tokens, but it is not one of the answer's steps.
         let admission = try attempt.admit(
             request, in: UsageLedger.scope(ofExchange: exchange),
@@ -88,7 +104,7 @@ struct StepPlanner: Sendable {
             return summary.map {
                 .summarize(attempt: id, lastCovered: $0.lastCovered, contextTokens: context.tokens)
             }
-                ?? .respond(attempt: id, step: row.step, contextTokens: context.tokens)
+                ?? .respond(attempt: id, step: row.step, contextTokens: context.tokens, repair: repair)
         }
     }
 
@@ -101,8 +117,28 @@ struct StepPlanner: Sendable {
             instructions: compaction.instructions)
     }
 
-    private func systemPrompt(_ db: Database) throws -> String? {
-        let parts = [system, try context?(db)].compactMap(\.self).filter { !$0.isEmpty }
-        return parts.isEmpty ? nil : parts.joined(separator: "\n\n")
+    /// Returns the smallest further reduction that changes the rejected request.
+    private func nextRepair(
+        after tried: ContextRepair?, _ reason: AttemptFailureReason, at step: MessageKey, _ db: Database
+    ) throws -> ContextRepair? {
+        let rejected = try ModelContext(exchange: step.exchange, trying: tried, db: db).messages()
+        return try ContextRepair.candidates(at: step, after: reason, db: db).first { repair in
+            try repair.omitsFrom < tried?.omitsFrom ?? .max
+                && ModelContext(exchange: step.exchange, trying: repair, db: db).messages() != rejected
+        }
+    }
+
+    private func request(
+        _ conversation: ModelContext, _ tools: [ToolDefinition], at step: MessageKey, _ db: Database
+    ) throws -> ModelRequest {
+        let versions =
+            try context.map {
+                try ContextVersion.update(
+                    to: $0(db), at: step, keepsPrefix: conversation.hasProviderData, db: db)
+            } ?? []
+        let parts = [system, versions.first?.text].compactMap(\.self).filter { !$0.isEmpty }
+        return ModelRequest(
+            system: parts.isEmpty ? nil : parts.joined(separator: "\n\n"),
+            messages: conversation.messages(with: versions.dropFirst()), tools: tools)
     }
 }

@@ -16,6 +16,14 @@ struct Transcript {
     /// Returns the running exchange, if any, followed by the queued exchanges.
     func unfinished() throws -> [ExchangeRow] { try db.query(ExchangeRow.self, ExchangeRow.unfinished) }
 
+    func isInProgress(_ step: MessageKey) throws -> Bool {
+        try exchange(step.exchange).map { $0.status == .running && $0.step == step } ?? false
+    }
+
+    func deletedCount() throws -> Int? {
+        try db.first(Int.self, "SELECT count(*) FROM agent_exchanges WHERE NOT \(ExchangeRow.isNotDeleted)")
+    }
+
     func messages(where condition: SQL) throws -> [StoredMessage] {
         let messages = try db.query(MessageRow.self, MessageRow.query(where: condition))
         guard !messages.isEmpty else { return [] }
@@ -55,7 +63,10 @@ public struct TranscriptPage: Hashable, Sendable, Codable {
 
     var query: SQL {
         ExchangeRow.query(
-            where: "number < \(before ?? .max) ORDER BY number DESC LIMIT \(min(max(1, limit ?? 50), 1_000))")
+            where: """
+                number < \(before ?? .max) AND \(ExchangeRow.isNotDeleted)
+                ORDER BY number DESC LIMIT \(min(max(1, limit ?? 50), 1_000))
+                """)
     }
 }
 

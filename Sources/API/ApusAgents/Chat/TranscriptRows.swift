@@ -2,9 +2,13 @@ import Apus
 import ApusModels
 
 /// Identifies a message in a chat. Position 0 is the prompt, and each later position is one model response.
-struct MessageKey: Hashable, Codable, Sendable {
+struct MessageKey: Hashable, Comparable, Codable, Sendable {
     var exchange: Int
     var position: Int
+
+    static func < (left: Self, right: Self) -> Bool {
+        (left.exchange, left.position) < (right.exchange, right.position)
+    }
 }
 
 /// Identifies a tool call by its position in a chat. Providers' call IDs are not used, because they can
@@ -50,10 +54,20 @@ struct ExchangeRow: Decodable, Sendable {
         "SELECT number, id, status, position, error, finish_reason FROM agent_exchanges WHERE \(condition)"
     }
 
+    /// A deleted exchange keeps its row, so that its number is not reused. Its ID becomes
+    /// `ID~NUMBER-answer`, which no prompt can have.
+    static var isNotDeleted: SQL { "id NOT GLOB '*-answer'" }
+
+    /// The ID of the prompt, even if the exchange is deleted.
+    var promptID: String {
+        id.hasSuffix("-answer") ? String(id[..<(id.lastIndex(of: "~") ?? id.endIndex)]) : id
+    }
+
     static var unfinished: SQL { query(where: "status IN ('queued', 'running') ORDER BY number") }
 
     func answer(text: String, usage: Usage) -> Answer {
-        Answer(id: id, status: status, text: text, error: error, finishReason: finishReason, usage: usage)
+        Answer(
+            id: promptID, status: status, text: text, error: error, finishReason: finishReason, usage: usage)
     }
 }
 
@@ -90,9 +104,11 @@ struct MessageRow: Decodable, Sendable {
 /// A message together with the rows of its tool calls, so that a call is never read without its result.
 struct StoredMessage: Sendable {
     let key: MessageKey
-    let message: ChatMessage
+    var message: ChatMessage
     /// Each tool call of the message with its row.
-    let calls: [(call: ToolCall, row: CallRow)]
+    var calls: [(call: ToolCall, row: CallRow)] = []
+    /// The calls of sub-agents that need approval.
+    var relayed: [(call: RelayedCall, row: CallRow)] = []
 
     static func condition(for key: MessageKey) -> SQL {
         "exchange = \(key.exchange) AND position = \(key.position)"
@@ -103,8 +119,13 @@ struct StoredMessage: Sendable {
         return messages.map { row in
             let key = MessageKey(exchange: row.exchange, position: row.position)
             let message = ChatMessage(role: row.position == 0 ? .user : .assistant, parts: row.parts)
-            return StoredMessage(
-                key: key, message: message, calls: Array(zip(message.toolCalls, rows[key] ?? [])))
+            let (calls, own) = (message.toolCalls, rows[key] ?? [])
+            let relayed = own.dropFirst(calls.count).compactMap { row in
+                (try? PayloadCoding.decode(RelayedCall.self, from: Array((row.output ?? "").utf8))).map {
+                    ($0, row)
+                }
+            }
+            return StoredMessage(key: key, message: message, calls: Array(zip(calls, own)), relayed: relayed)
         }
     }
 
@@ -137,6 +158,16 @@ struct StoredMessage: Sendable {
                 parts.append(.tool(use: use))
             case .toolResult, .opaque: continue
             }
+        }
+        for (call, row) in relayed {
+            guard let parent = calls.first(where: { $0.row.place == call.parentPlace })?.row else { continue }
+            var use = call.use
+            (use.id, use.parentID) = (row.key.publicID(tag: row.tag), parent.key.publicID(tag: parent.tag))
+            (use.state, use.isApproved) = (row.state, row.approved)
+            if parent.state == .failed, !use.state.isFinished {
+                (use.state, use.output) = (.failed, parent.output)
+            }
+            parts.append(.tool(use: use))
         }
         return parts
     }

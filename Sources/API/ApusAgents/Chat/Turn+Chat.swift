@@ -21,10 +21,11 @@ extension Turn where Definition: ChatAgent {
     public mutating func submit(_ prompt: Prompt) throws -> String {
         try Self.validate(prompt)
         try AgentSchema.chat.create(in: db)
+        if let old = prompt.replacing { try deleteForEdit(old, by: prompt) }
         let transcript = Transcript(db: db)
         if let id = prompt.id, let known = try transcript.exchange(id: id) {
             let stored = try transcript.message(MessageKey(exchange: known.number, position: 0))
-            guard stored?.message.text == prompt.content else {
+            guard stored == nil || stored?.message.text == prompt.content else {
                 throw ActorError("prompt_id_reused", "another prompt has the ID \"\(id)\"; use a new ID")
             }
             return id
@@ -65,6 +66,14 @@ extension Turn where Definition: ChatAgent {
     /// Approves or denies a tool call. Repeating a decision has no effect.
     /// - Throws: The `ActorError` `unknown_approval` or `approval_closed`.
     public mutating func decide(_ approval: Approval) throws {
+        guard try toolUse(approval.id).use.parentID == nil else {
+            throw ActorError(
+                "unknown_approval", "\(approval.id) belongs to a sub-agent; use the action approve")
+        }
+        try record(approval)
+    }
+
+    fileprivate mutating func record(_ approval: Approval) throws {
         let (key, use) = try toolUse(approval.id)
         guard use.isApproved != approval.approved else { return }
         guard use.state == .awaitingApproval else {
@@ -76,13 +85,15 @@ extension Turn where Definition: ChatAgent {
         try db.execute(
             """
             UPDATE agent_calls SET state = \(approval.approved ? ToolUse.State.running : .denied),
-                approved = \(approval.approved), output = \(output)
+                approved = \(approval.approved), output = coalesce(output, \(output))
             WHERE \(key.condition)
             """)
-        publish(.changed, in: key.message)
+        // A sub-agent can finish before its caller records the decision.
+        if try Transcript(db: db).isInProgress(key.message) { try noteChange(of: key.message) }
+        audit("\(approval.approved ? "approve" : "deny") tool \(use.name) \(use.id)")
+        guard use.parentID == nil else { return }
         requireRun()
         signal(.callDecided(id: key.id))
-        audit("\(approval.approved ? "approve" : "deny") tool \(use.name) \(use.id)")
     }
 
     func toolUse(_ id: String) throws -> (key: CallKey, use: ToolUse) {
@@ -125,6 +136,36 @@ extension Turn where Definition: ChatAgent {
 
     mutating func signal(_ signal: ChatSignal) { send(signal, to: \.chat.signals) }
 
+    /// Prepares the unfinished answers for a restarted run, which continues them from the transcript.
+    ///
+    /// A call that was running is not repeated, because its steps would get new idempotency keys.
+    mutating func resumeAnswers() throws {
+        try releaseGrants()
+        for row in try Transcript(db: db).unfinished() {
+            open(row.step.stream)
+            signal(.submitted)
+            let calls = try Transcript(db: db).message(row.step)?.calls.map(\.row) ?? []
+            for call in calls where call.state == .running {
+                try fail(call.key, with: ToolOutput.restarted.content)
+                publish(.changed, in: row.step)
+            }
+        }
+    }
+}
+
+extension QueueOf: CleanupHook where Body == ChatSignal {
+    /// Ends the answers of a cancelled chat, so that it asks for no approval.
+    package func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws {
+        guard try AgentSchema.chat.exists(in: turn.db) else { return }
+        for row in try Transcript(db: turn.db).unfinished() {
+            try turn.interrupt(row, as: .failed, error: "the actor's run was cancelled")
+        }
+        try turn.releaseGrants()
+    }
+}
+
+extension Turn {
+
     /// Appends to the stream of a step that is in progress.
     mutating func publish(_ event: LiveEvent, in step: MessageKey) {
         // Reopen the stream, because a restore or a restart of the run ends all streams.
@@ -158,21 +199,6 @@ extension Turn where Definition: ChatAgent {
         return calls.map(\.key)
     }
 
-    /// Prepares the unfinished answers for a restarted run, which continues them from the transcript.
-    ///
-    /// A call that was running is not repeated, because its steps would get new idempotency keys.
-    mutating func resumeAnswers() throws {
-        for row in try Transcript(db: db).unfinished() {
-            open(row.step.stream)
-            signal(.submitted)
-            let calls = try Transcript(db: db).message(row.step)?.calls.map(\.row) ?? []
-            for call in calls where call.state == .running {
-                try fail(call.key, with: ToolOutput.restarted.content)
-                publish(.changed, in: row.step)
-            }
-        }
-    }
-
     private func fail(_ call: CallKey, with output: String) throws {
         try db.execute("UPDATE agent_calls SET state = 'failed', output = \(output) WHERE \(call.condition)")
     }
@@ -193,7 +219,7 @@ extension Turn where Definition: ChatAgent {
 
 extension ActionContext where Definition: ChatAgent {
     /// Applies a caller's decisions in one turn, if `mayDecide` allows all of them.
-    func decide(_ approvals: [Approval]) async throws {
+    func decide(_ approvals: [Approval], as caller: RequestContext?) async throws {
         let uses: [ToolUse] = try await turn("tool-uses") { turn in
             try approvals.map { try turn.toolUse($0.id).use }
         }
@@ -205,6 +231,7 @@ extension ActionContext where Definition: ChatAgent {
                 throw ActorError(.forbidden, reasons.joined(separator: ": "))
             }
         }
-        try await turn { turn in for approval in approvals { try turn.decide(approval) } }
+        if uses.contains(where: { $0.parentID != nil }) { try await forward(approvals, as: caller) }
+        try await turn { turn in for approval in approvals { try turn.record(approval) } }
     }
 }

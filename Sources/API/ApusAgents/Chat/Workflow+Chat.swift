@@ -33,7 +33,7 @@ extension Workflow where Definition: ChatAgent {
     ///   - system: The system prompt.
     ///   - tools: The tools that the model can call.
     ///   - options: Budgets, compaction and retries.
-    ///   - context: Reads text from the database that is appended to the system prompt of each model call.
+    ///   - context: Reads text from the database that is added to the instructions of each model call.
     ///   - onAnswer: A turn that runs once after each answer that began, whatever its status. If it throws,
     ///     the run fails.
     public mutating func chat(
@@ -100,6 +100,8 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
         let number: Int? = try await workflow.turn("begin") { turn in
             guard let number = try Transcript(db: turn.db).unfinished().first?.number else { return nil }
             try turn.db.execute("UPDATE agent_exchanges SET status = 'running' WHERE number = \(number)")
+            // No tool is running, so any remaining grant has lost its call.
+            try turn.releaseGrants()
             let (ledger, root) = (UsageLedger(db: turn.db), UsageLedger.rootScope)
             try ledger.open(root, parent: nil, budget: options.totalBudget)
             let scope = UsageLedger.scope(ofExchange: number)

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusModels
 
 extension Tool {
@@ -16,14 +17,27 @@ extension Tool {
         _ name: String, _ description: String, kind: any KeyPath<R, Other> & Sendable, key: String? = nil,
         budget: Budget = .default
     ) -> Tool where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
+        agent(name, description, kind: kind, key: key, budget: budget, sharesApprovals: false)
+    }
+
+    /// A tool that gives a task to a chat of another kind, whose tool calls this chat's users may approve.
+    ///
+    /// With `sharesApprovals`, an authenticated user needs no access to the other chat to decide on its
+    /// calls. The `mayDecide` methods of both chats still apply.
+    public static func agent<R: Registry, Other: ChatAgent>(
+        _ name: String, _ description: String, kind: any KeyPath<R, Other> & Sendable, key: String? = nil,
+        budget: Budget = .default, sharesApprovals: Bool
+    ) -> Tool where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
         let schema = TypedSchema(SubAgentInput.self)
-        let delegation = Delegation<Definition, R, Other>(kind: kind, key: key, budget: budget)
+        let delegation = Delegation<Definition, R, Other>(
+            kind: kind, key: key, budget: budget, sharesApprovals: sharesApprovals)
         var function = ToolFunction<Definition>(
             ToolDefinition(name: name, description: description, inputSchema: schema.json), isWorkflow: true,
             approval: false, decode: { try schema.decode($0) },
             execute: { workflow, input, site in
                 try await workflow.toolBranch(name, site) { try await delegation.ask(input.task, site, &$0) }
             })
+        function.isAgent = true
         function.endDelegation = { workflow, site in
             guard let input = try? schema.decode(site.call) else { return }
             try await delegation.stop(input.task, site, &workflow)
@@ -41,13 +55,21 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
     let kind: any KeyPath<R, Other> & Sendable
     let key: String?
     let budget: Budget
+    let sharesApprovals: Bool
 
     func ask(
         _ task: String, _ site: ToolCallContext<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws -> String {
         let id = site.delegationID
         let grant = try await workflow.reserveBudget(
-            "reserve", upTo: budget, id: id, shares: site.delegations)
+            "reserve", upTo: budget, id: id, shares: site.delegations
+        ) { turn, scope in
+            let address = try ActorAddress.of(kind, [key ?? id])
+            try turn.add(
+                SubAgentLink(
+                    address: "\(address)", scope: scope, call: site.key, sharesApprovals: sharesApprovals),
+                id: id)
+        }
         let prompt = Prompt(task, id: id, budget: grant.budget)
         let answer = try await workflow.request("ask", prompt, to: \.chat.prompts, of: kind, key ?? id)
         try await workflow.settleBudget("settle", grant, usage: answer.usage)
@@ -57,7 +79,7 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
         return answer.text
     }
 
-    /// Stops the sub-agent and settles its usage. Without a response, the grant stays reserved.
+    /// Stops the sub-agent and settles its usage. Without a response, the caller releases the grant.
     func stop(
         _ task: String, _ site: ToolCallContext<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws {

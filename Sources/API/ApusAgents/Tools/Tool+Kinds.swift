@@ -69,12 +69,14 @@ extension Tool {
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Output
     ) -> Tool {
-        typed(name, description, needsApproval) { workflow, input, site in
-            try await workflow.turn("tool") { turn -> ToolOutput in
-                let output = ToolOutput(
-                    try TraceSpan.toolCall(site.call).enclosingTurn { try body(&turn, input) })
-                try site.storeOrThrow(output, in: &turn)
-                return output
+        typed(name, description, needsApproval, operation: .turn) { workflow, input, site in
+            try await OversizedTurn.$fails.withValue(true) {
+                try await workflow.turn("tool") { turn -> ToolOutput in
+                    let output = ToolOutput(
+                        try TraceSpan.toolCall(site.call).enclosingTurn { try body(&turn, input) })
+                    try site.storeOrThrow(output, in: &turn)
+                    return output
+                }
             }
         }
     }
@@ -99,7 +101,7 @@ extension Tool {
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Input) async throws -> Output
     ) -> Tool {
-        typed(name, description, needsApproval, isWorkflow: true) { workflow, input, site in
+        typed(name, description, needsApproval, operation: .join) { workflow, input, site in
             try await workflow.toolBranch(name, site) { try await body(&$0, input) }
         }
     }
@@ -122,25 +124,35 @@ extension Tool {
         _ name: String, _ description: String, model: any ChatModel, system: String? = nil,
         tools: [Tool] = [], budget: Budget = .default, options: ModelOptions = ModelOptions()
     ) -> Tool {
-        workflow(name, description) { (scope, input: SubAgentInput) -> String in
-            try await scope.generate(
-                "agent", model: model, system: system, messages: [.user(input.task)], tools: tools,
-                budget: budget, options: options
-            ).output
+        typed(name, description, false, operation: .join, isAgent: true) {
+            (workflow, input: SubAgentInput, site) in
+            try await workflow.toolBranch(name, site) { scope -> String in
+                let answer = try await scope.generate(
+                    "agent", model: model, system: system, messages: [.user(input.task)], tools: tools,
+                    budget: budget, options: options)
+                guard answer.finishReason.isNormal else {
+                    throw ToolError("The answer is incomplete (\(answer.finishReason)): \(answer.output)")
+                }
+                return answer.output
+            }
         }
     }
 
     private static func typed<Input: Codable & Sendable>(
-        _ name: String, _ description: String, _ approval: ApprovalRule<Input>, isWorkflow: Bool = false,
+        _ name: String, _ description: String, _ approval: ApprovalRule<Input>,
+        operation: RemovedOperation = .step, isAgent: Bool = false,
         execute:
             @escaping @Sendable (inout Workflow<Definition>, Input, ToolCallContext<Definition>) async throws
             ->
             ToolOutput
     ) -> Tool {
         let schema = TypedSchema(Input.self)
-        let function = ToolFunction(
+        var function = ToolFunction(
             ToolDefinition(name: name, description: description, inputSchema: schema.json),
-            isWorkflow: isWorkflow, approval: approval, decode: { try schema.decode($0) }, execute: execute)
+            isWorkflow: operation == .join, approval: approval, decode: { try schema.decode($0) },
+            execute: execute)
+        (function.operation, function.isAgent, function.problem) = (operation, isAgent, schema.problem)
+        function.validate = { try schema.validate($0) }
         return Tool(content: .function(function))
     }
 }
@@ -156,7 +168,11 @@ extension Workflow {
         // A join records any error of its branch, so every failure leads to compensation.
         let branch = Branch<Definition, ToolOutput>(name) { scope in
             try await UsageLedger.$toolScope.withValue(site.usageScope) {
-                do { return ToolOutput(try await body(&scope)) } catch let failure as StepFailure {
+                do {
+                    return try await OversizedTurn.$fails.withValue(true) {
+                        ToolOutput(try await body(&scope))
+                    }
+                } catch let failure as StepFailure {
                     throw ToolError(failure.message)
                 }
             }

@@ -25,8 +25,8 @@ extension Tool {
                 return step(definition, needsApproval: rule, retry: retry, timeout: timeout) { call in
                     let result = try await client.call(
                         tool, arguments: RawJSON(parsing: call.arguments) ?? [:])
-                    guard !result.isError else { throw ToolError(result.text) }
-                    return result.text
+                    guard !result.isError else { throw ToolError(result.modelText) }
+                    return result.modelText
                 }
             }
         }

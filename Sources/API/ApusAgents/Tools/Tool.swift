@@ -22,6 +22,15 @@ public struct Tool<Definition: DurableActor>: Sendable {
 
     let content: Content
 
+    /// Returns a tool set or MCP server whose tools are omitted from an answer if their listing fails.
+    public func optional() -> Tool {
+        guard case .set(let name, let list) = content else { return self }
+        return Tool(
+            content: .set(name: name) { step, workflow in
+                do { return try await list(step, &workflow) } catch is StepFailure { return [] }
+            })
+    }
+
     /// A group of tools that is listed in a step at the start of each answer, such as an MCP server's tools.
     /// - Parameters:
     ///   - name: Identifies the listing in the history.

@@ -17,6 +17,16 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
     let isWorkflow: Bool
     /// The approval condition, or `nil` if no call needs approval.
     let needsApproval: (@Sendable (ToolCall) -> Bool)?
+    /// The kind of the operation "tool" in the history.
+    var operation: RemovedOperation = .step
+    /// Whether a call runs a sub-agent, which needs a share of the budget.
+    var isAgent: Bool = false
+    /// The reason why the schema is incomplete, if it is.
+    var problem: String?
+    /// Rejects the arguments of a new call if a person could read them differently than the tool.
+    var validate: @Sendable (String) throws -> Void = {
+        if RawJSON(parsing: $0)?.isAmbiguous == true { throw SchemaMismatch.ambiguous }
+    }
     /// Decodes the arguments. A step or turn execution stores its own result; a workflow execution does not.
     let bind: @Sendable (ToolCall) throws -> Execution
     /// Runs after a call has failed or was stopped; `nil` unless the tool delegates to another actor.
@@ -33,6 +43,7 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
     ) {
         self.definition = definition
         self.isWorkflow = isWorkflow
+        if isWorkflow { operation = .join }
         needsApproval = approval.condition.map { condition in
             { @Sendable call in (try? decode(call)).map(condition) ?? false }
         }
@@ -46,8 +57,10 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
 /// A tool call, together with the context that the calling loop provides for running it.
 struct ToolCallContext<Definition: DurableActor>: Sendable {
     let call: ToolCall
-    /// The number of calls in the response that delegate to other actors.
+    /// The number of calls in the response that run sub-agents.
     let delegations: Int
+    /// The call's place in the transcript, if it belongs to a chat.
+    var key: CallKey?
     /// Identifies the call's budget grant, if it delegates.
     var delegationID = ""
     /// The usage scope of a `generate` loop. A chat's scope is found in the database.
@@ -68,6 +81,8 @@ struct ToolOutput: Codable, Sendable {
     static let bytesMax = 256 << 10
     static let stopped = ToolOutput(
         error: "The answer was stopped before this call finished. The call may have had an effect.")
+    static let changed: Self = ToolOutput(
+        error: "The tool was changed or removed during this call. Any effects were not rolled back.")
     static let restarted = ToolOutput(
         error: "The agent was restarted before this call finished. The call may have had an effect.")
 

@@ -9,10 +9,13 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     private var functions: [String: ToolFunction<Definition>] = [:]
 
     /// Lists the tool sets in steps whose names begin with `name`.
+    ///
+    /// A set that a deploy has added during an answer is not listed until the next answer.
     /// - Throws: ``InvalidTools``, or the `StepFailure` of a listing.
     init(_ tools: [Tool<Definition>], name: String, in workflow: inout Workflow<Definition>) async throws {
         var remaining = Array(tools.reversed())
         var setNames: Set<String> = []
+        var recorded = try await workflow.remainingOperations()
         while let tool = remaining.popLast() {
             switch tool.content {
             case .function(let function): try add(function)
@@ -20,9 +23,19 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 guard setNames.insert(setName).inserted else {
                     throw InvalidTools(description: "two tool sets are named \"\(setName)\"; rename one")
                 }
-                remaining += try await list("\(name)-\(setName)", &workflow).reversed()
+                let step = "\(name)-\(setName)"
+                guard recorded.removeValue(forKey: step) != nil || recorded.isEmpty else { continue }
+                do { remaining += try await list(step, &workflow).reversed() } catch var failure
+                    as StepFailure
+                {
+                    // The set was optional when this answer began.
+                    if name == "tools", recorded["answer"] != nil { continue }
+                    failure.message = "cannot list the tools of \"\(setName)\": \(failure.message)"
+                    throw failure
+                }
             }
         }
+        try await workflow.skip(recorded.filter { $0.hasPrefix("\(name)-") && $1 == .step })
     }
 
     private mutating func add(_ function: ToolFunction<Definition>) throws(InvalidTools) {
@@ -47,11 +60,29 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         }
     }
 
+    /// The reason why the schema of a tool is incomplete, if there is such a tool.
+    var problem: String? { definitions.compactMap { functions[$0.name]?.problem }.first }
+
+    /// Marks the calls that no version of the code may run: those of a response that did not end normally,
+    /// and those that skip their approval because their arguments are invalid.
+    func screened(_ response: ModelResponse) -> ModelResponse {
+        var response = response
+        for case (let index, .toolCall(var call)) in response.message.parts.enumerated() {
+            let isGuarded = functions[call.name]?.needsApproval != nil
+            guard !response.finishReason.isNormal || isGuarded && (try? bind(call, isNew: true)) == nil else {
+                continue
+            }
+            call.isTruncated = true
+            response.message.parts[index] = .toolCall(call)
+        }
+        return response
+    }
+
     func needsApproval(_ call: ToolCall) -> Bool { functions[call.name]?.needsApproval?(call) ?? false }
 
     func isWorkflow(_ call: ToolCall) -> Bool { functions[call.name]?.isWorkflow ?? false }
 
-    func delegations(in calls: [ToolCall]) -> Int { calls.count { functions[$0.name]?.endDelegation != nil } }
+    func delegations(in calls: [ToolCall]) -> Int { calls.count { functions[$0.name]?.isAgent == true } }
 
     /// Wraps the work of a call, and returns `nil` if the call was stopped or denied.
     typealias Supervisor =
@@ -61,11 +92,13 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         ) async throws -> ToolOutput?
 
     /// Runs a call and stores its result. A failure becomes an error result, after any compensation.
-    @discardableResult
+    ///
+    /// The call must be the last work of its scope.
+    /// - Returns: The result, or `nil` if a deploy has changed the tool and its history was skipped.
     func run(
         _ site: ToolCallContext<Definition>, in workflow: inout Workflow<Definition>,
         supervisor: Supervisor = { try await $1(&$0) }
-    ) async throws -> ToolOutput {
+    ) async throws -> ToolOutput? {
         try await workflow.derivingKeys(from: "\(site.call.name) \(site.call.arguments)") {
             try await execute(site, in: &$0, supervisor: supervisor)
         }
@@ -73,17 +106,29 @@ struct Toolbox<Definition: DurableActor>: Sendable {
 
     private func execute(
         _ site: ToolCallContext<Definition>, in workflow: inout Workflow<Definition>, supervisor: Supervisor
-    ) async throws -> ToolOutput {
+    ) async throws -> ToolOutput? {
         let (call, endDelegation) = (site.call, functions[site.call.name]?.endDelegation)
         var prepared = site
         if endDelegation != nil { prepared.delegationID = "\(workflow.uuid())" }
         let site = prepared
+        let recorded = try await workflow.remainingOperations()
+        let hasBegun = ["tool", "tool-or-stop", "call", "tool-changed"].contains { recorded[$0] != nil }
         let execution: ToolFunction<Definition>.Execution
-        do { execution = try bind(call) } catch {
+        do { execution = try bind(call, isNew: !hasBegun) } catch {
+            if hasBegun { return try await abandon(site, recorded, in: &workflow) }
             return try await fail("\(error)", site, in: &workflow)
         }
-        let work: @Sendable (inout Workflow<Definition>) async throws -> ToolOutput = {
-            try await execution(&$0, site)
+        guard
+            recorded.isEmpty
+                || hasBegun && isWorkflow(call) == (recorded["call"] != nil) && matches(call, recorded)
+        else {
+            return try await abandon(site, recorded, in: &workflow)
+        }
+        let work: @Sendable (inout Workflow<Definition>) async throws -> ToolOutput = { scope in
+            if hasBegun, case let inner = try await scope.remainingOperations(), !matches(call, inner) {
+                return try await abandon(site, inner, in: &scope) ?? .changed
+            }
+            return try await execution(&scope, site)
         }
         guard isWorkflow(call) else {
             do {
@@ -113,12 +158,37 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         return try await fail(message, site, since: start, in: &workflow)
     }
 
-    private func bind(_ call: ToolCall) throws(ToolError) -> ToolFunction<Definition>.Execution {
+    /// Whether the recorded operations of a scope can be those of the tool's current kind.
+    private func matches(_ call: ToolCall, _ recorded: [String: RemovedOperation]) -> Bool {
+        recorded["tool-changed"] == nil && [nil, functions[call.name]?.operation].contains(recorded["tool"])
+    }
+
+    /// Skips the history of a call that the current code cannot replay. A stored result is kept.
+    private func abandon(
+        _ site: ToolCallContext<Definition>, _ recorded: [String: RemovedOperation],
+        in workflow: inout Workflow<Definition>
+    ) async throws -> ToolOutput? {
+        try await workflow.skip(recorded.filter { !$0.key.hasPrefix("tool-changed") })
+        try await workflow.turn("tool-changed") { turn in
+            _ = try site.store(&turn, .changed)
+            if let key = site.key { try turn.releaseGrants(of: key) }
+        }
+        // The code of the call's compensations no longer exists.
+        if recorded["call"] != nil { try await workflow.rollbackCheckpoint("tool-changed-final") }
+        return nil
+    }
+
+    private func bind(_ call: ToolCall, isNew: Bool) throws(ToolError) -> ToolFunction<Definition>.Execution {
         guard let function = functions[call.name] else {
             let names = definitions.map(\.name).joined(separator: ", ")
             throw ToolError("There is no tool named \"\(call.name)\". The available tools are: \(names).")
         }
-        do { return try function.bind(call) } catch { throw ToolError("Invalid arguments: \(error).") }
+        do {
+            if isNew, !call.isTruncated || RawJSON(parsing: call.arguments) != nil {
+                try function.validate(call.arguments)
+            }
+            return try function.bind(call)
+        } catch { throw ToolError("Invalid arguments: \(error).") }
     }
 
     /// Stores an error result for a call. For a workflow tool, pass its `start` time to record its span;
@@ -130,10 +200,19 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         let output = ToolOutput(error: message)
         try await workflow.turn("error") { turn in
             _ = try site.store(&turn, output)
+            if !site.delegationID.isEmpty { try turn.releaseGrant(site.delegationID) }
             if let start {
                 TraceSpan.toolCall(site.call, elapsed: turn.now.since(start))?.end(error: "ToolError")
             }
         }
         return output
+    }
+}
+
+extension Workflow {
+    fileprivate mutating func skip(_ operations: [String: RemovedOperation]) async throws {
+        for (name, operation) in operations.sorted(by: { $0.key < $1.key }) {
+            try await removed(name, was: operation, abandoningAttempt: true)
+        }
     }
 }

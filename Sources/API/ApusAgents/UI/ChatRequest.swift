@@ -23,6 +23,8 @@ struct ChatRequest: Codable, Sendable {
 
     enum Command {
         case submit(Prompt)
+        /// Answers a prompt again, or for the first time if it never reached the actor.
+        case regenerate(Prompt)
         /// Approves or denies one or more tool calls.
         case decide([Approval])
     }
@@ -31,12 +33,11 @@ struct ChatRequest: Codable, Sendable {
     /// The last message alone, which a client can send instead of `messages`.
     var message: Message?
     var trigger: String?
+    /// The message that the user has edited or regenerates.
+    var messageId: String?
     var whenBusy: Prompt.BusyPolicy?
 
     func command() throws(ActorError) -> Command {
-        guard trigger != "regenerate-message" else {
-            throw Self.unsupported("regenerating an answer is not supported; send a new message")
-        }
         guard let last = message ?? messages?.last else {
             throw Self.unsupported("the request has no message")
         }
@@ -45,7 +46,10 @@ struct ChatRequest: Codable, Sendable {
                 throw Self.unsupported("a prompt can contain only text, not \"\(other.type.prefix(50))\"")
             }
             let content = last.parts.compactMap(\.text).joined(separator: "\n")
-            return .submit(Prompt(content, id: last.id, whenBusy: whenBusy))
+            var prompt = Prompt(content, id: last.id, whenBusy: whenBusy)
+            if trigger == "regenerate-message" { return .regenerate(prompt) }
+            if messageId == last.id { prompt.replacing = last.id }
+            return .submit(prompt)
         }
         let approvals = last.parts.compactMap { part -> Approval? in
             guard part.state == "approval-responded", let decision = part.approval else { return nil }

@@ -14,8 +14,11 @@ extension ActionContext where Definition: ChatAgent {
         case (.post, []): return try await routes.post()
         case (.post, ["stop"]): return try await routes.stop()
         case (.post, ["approvals"]):
-            try await decide([try request.decode(Approval.self)])
+            try await decide([try request.decode(Approval.self)], as: caller)
             return try .json([String: String]())
+        case (.delete, let rest) where rest.count == 2 && rest[0] == "messages":
+            try await turn { try $0.deleteExchange(id: rest[1]) }
+            return ActorHTTPResponse(status: .noContent)
         case (.get, ["messages"]): return try await routes.messages()
         case (.get, let rest) where rest.count <= 2 && rest.last == "stream": return try await routes.resume()
         default: return nil
@@ -32,17 +35,55 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
 
     func post() async throws -> ActorHTTPResponse {
         switch try request.decode(ChatRequest.self).command() {
-        case .submit(let prompt):
-            let id: String = try await reader.context.turn { try $0.submit(prompt) }
-            return stream(try await reader.exchange(id: id))
+        case .submit(let prompt): return try await submit(prompt, regenerates: false)
+        case .regenerate(let prompt): return try await submit(prompt, regenerates: true)
         case .decide(let approvals):
-            try await reader.context.decide(approvals)
+            try await reader.context.decide(approvals, as: reader.context.caller)
             guard let step = approvals.last.flatMap({ CallKey(publicID: $0.id) })?.message,
                 let row = try await reader.exchanges(ExchangeRow.query(where: "number = \(step.exchange)"))
                     .first
             else { return ActorHTTPResponse(status: .noContent) }
             let known = try await reader.parts(of: step)?.toolUses.map(\.id) ?? []
             return stream(row, continuing: step, announced: Set(known))
+        }
+    }
+
+    private func submit(_ prompt: Prompt, regenerates: Bool) async throws -> ActorHTTPResponse {
+        let id: String = try await reader.context.turn { turn in
+            var prompt = prompt
+            try AgentSchema.chat.create(in: turn.db)
+            let transcript = Transcript(db: turn.db)
+            if let known = try prompt.id.flatMap(transcript.exchange(id:)) {
+                let text = try transcript.message(MessageKey(exchange: known.number, position: 0))?.message
+                    .text
+                // After an edit that changes nothing, `useChat` has still dropped the later messages.
+                if regenerates || prompt.replacing != nil, text == prompt.content {
+                    try turn.regenerateAnswer(id: known.id)
+                    return known.id
+                }
+                if regenerates { prompt.replacing = known.id }
+            } else {
+                prompt.replacing = nil
+            }
+            return try turn.submit(prompt)
+        }
+        return stream(
+            try await reader.exchange(id: id), overtakes: prompt.whenBusy == nil && !staysOpenForApproval)
+    }
+
+    /// Stops each earlier answer once it waits for approval, because `useChat` can decide only in its last
+    /// message.
+    private func overtakeApprovals(before row: ExchangeRow) async throws {
+        for earlier in try await reader.exchanges(ExchangeRow.unfinished) where earlier.number < row.number {
+            try await reader.follow(earlier, endsAtPause: true) { _ in }
+            try await reader.context.turn("overtake-\(earlier.number)") { turn in
+                let transcript = Transcript(db: turn.db)
+                guard try transcript.exchange(row.number)?.status == .queued,
+                    let current = try transcript.exchange(earlier.number),
+                    try transcript.message(current.step)?.visibleParts.isPaused == true
+                else { return }
+                try turn.stopAnswers(id: current.id)
+            }
         }
     }
 
@@ -81,7 +122,8 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     }
 
     private func stream(
-        _ row: ExchangeRow, continuing: MessageKey? = nil, announced: Set<String> = []
+        _ row: ExchangeRow, continuing: MessageKey? = nil, announced: Set<String> = [],
+        overtakes: Bool = false
     ) -> ActorHTTPResponse {
         var headers = HTTPFields()
         if let version = HTTPField.Name("x-vercel-ai-ui-message-stream") { headers[version] = "v1" }
@@ -96,6 +138,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
                     bytes += "\n\n".utf8
                 }
                 if !bytes.isEmpty { try await writer.write(bytes) }
+                if overtakes, case .start? = events.first { try await overtakeApprovals(before: row) }
             }
             try await writer.event("[DONE]")
         }

@@ -81,8 +81,15 @@ extension AnswerReader {
                 messages.append(UIMessage.answer(of: exchange))
             }
         }
-        let before = exchanges.last.flatMap { $0.number > 1 ? RawJSON.integer($0.number) : nil }
-        return ["messages": .array(messages), "pending": .array(pending), "before": before]
+        let oldest = exchanges.last?.number ?? 0
+        let hasOlder = try await !self.exchanges(TranscriptPage(before: oldest, limit: 1).query).isEmpty
+        let before = hasOlder ? RawJSON.integer(oldest) : nil
+        // An edited or regenerated exchange can keep its ID, but gets a new number.
+        let numbers =
+            exchanges.isEmpty ? nil : RawJSON.array(exchanges.reversed().map { .integer($0.number) })
+        return [
+            "messages": .array(messages), "pending": .array(pending), "before": before, "numbers": numbers,
+        ]
     }
 }
 
@@ -94,7 +101,18 @@ extension Turn where Definition: ChatAgent {
 }
 
 extension ToolUse {
-    var uiInput: RawJSON { Self.structure(in: arguments) ?? .string(arguments) }
+    /// The arguments as a structure, or as text if `JSON.parse` would change their values.
+    var uiInput: RawJSON {
+        guard let json = Self.structure(in: arguments), !json.isAmbiguous, !Self.hasLongNumber(json) else {
+            return .string(arguments)
+        }
+        return json
+    }
+
+    private static func hasLongNumber(_ json: RawJSON) -> Bool {
+        (json.members?.map(\.value) ?? json.elements)?.contains(where: hasLongNumber)
+            ?? (abs(Double(json.description) ?? 0) >= 0x1p53)
+    }
 
     var uiOutput: RawJSON { Self.structure(in: output ?? "") ?? .string(output ?? "") }
 
@@ -114,6 +132,7 @@ extension Answer {
             "steps": .integer(usage.steps), "attempts": .integer(usage.attempts),
             "inputTokens": .integer(usage.inputTokens), "outputTokens": .integer(usage.outputTokens),
             "cachedInputTokens": .integer(usage.cachedInputTokens),
+            "reasoningTokens": usage.reasoningTokens.map(RawJSON.integer),
         ]
         return ["status": .string(status.rawValue), "error": error.map(RawJSON.string), "usage": counts]
     }

@@ -13,10 +13,24 @@ struct Helpdesk: ChatAgent {
         var answered: [Int] = []
     }
 
+    /// A misbehavior of the model, which a prompt selects by its text.
+    enum Fault: String, Codable, CaseIterable { case rejects, refuses, truncates, invents }
+
     private struct Note: Codable, Sendable { var value: Int }
 
     private struct Model: ChatModel {
         func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
+            if request.messages.contains(where: { $0.text.hasPrefix(Fault.rejects.rawValue) }) {
+                throw ModelError(.invalidRequest, "filtered", status: 400)
+            }
+            if let fault = Fault(rawValue: request.messages.last?.text ?? "") {
+                let call = ToolCall(
+                    id: "1", name: fault == .invents ? "fly" : "note", arguments: #"{"value":0}"#)
+                return ModelResponse(
+                    message: ChatMessage(role: .assistant, parts: [.toolCall(call)]),
+                    finishReason: fault == .refuses
+                        ? .contentFilter : fault == .truncates ? .length : .toolCalls)
+            }
             guard let number = Int(request.messages.last?.text ?? "") else {
                 return ModelResponse(message: .assistant("done"), finishReason: .stop)
             }
@@ -42,27 +56,33 @@ struct Chats: Feature {
         case prompt(Int)
         /// A prompt that stops the unfinished answers.
         case interrupt(Int)
-        case repeatLastPrompt, approve, deny, stop, restart, destroy, readTranscript
+        case faultyPrompt(Int, Helpdesk.Fault)
+        /// Verifies that a stop followed by a new prompt gets an answer.
+        case stopAndAsk
+        case repeatLastPrompt, deleteFirst, approve, deny, stop, restart, destroy, readTranscript
     }
 
     private static let path = "/actors/helpdesk/h"
 
     private var prompts: [(number: Int, status: AnswerStatus)] = []
+    private var faults: [Int: Helpdesk.Fault] = [:]
     private var expected = Helpdesk.State()
 
     /// The index of the answer that waits for approval.
     private var waiting: Int? { prompts.firstIndex { $0.status == .running } }
 
     static var targets: [String] { [ActorKeys.deployment] }
-    static var closing: [Operation] { [.approve, .readTranscript] }
+    static var closing: [Operation] { [.approve, .stopAndAsk, .readTranscript] }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.id()
+        let fault = dice.pick(Helpdesk.Fault.allCases)
         if dice.oneIn(20) { return .destroy }
         return dice.pick([
             .prompt(2 * id), .prompt(2 * id + 1), .prompt(2 * id + 1), .interrupt(2 * id), .repeatLastPrompt,
-            .approve, .approve, .deny, .stop, .restart, .readTranscript,
+            .approve, .approve, .deny, .stop, .restart, .readTranscript, .deleteFirst, .stopAndAsk,
+            .faultyPrompt(2 * id, fault), .faultyPrompt(2 * id, fault),
         ])
     }
 
@@ -70,7 +90,7 @@ struct Chats: Feature {
         let world = actor.world
         switch operation {
         case .prompt(let number):
-            try await post("actions/prompt", #"{"content":"\#(number)","id":"\#(number)"}"#, world)
+            try await post("actions/prompt", #"{"content":"\#(text(number))","id":"\#(number)"}"#, world)
             prompts.append((number, .queued))
         case .interrupt(let number):
             try await post(
@@ -78,10 +98,20 @@ struct Chats: Feature {
             )
             stopAnswers()
             prompts.append((number, .queued))
+        case .faultyPrompt(let number, let fault):
+            faults[number] = fault
+            try await perform(.prompt(number), on: actor)
         case _ where prompts.isEmpty: return
+        case .stopAndAsk:
+            try await perform(.stop, on: actor)
+            try await perform(.prompt(-2 * (expected.answered.count + 1)), on: actor)
+        case .deleteFirst:
+            try await post("actions/deleteExchange", #""\#(prompts[0].number)""#, world)
+            if waiting == 0 { expected.answered.append(prompts[0].number) }
+            prompts.removeFirst()
         case .repeatLastPrompt:
             let number = prompts[prompts.count - 1].number
-            try await post("actions/prompt", #"{"content":"\#(number)","id":"\#(number)"}"#, world)
+            try await post("actions/prompt", #"{"content":"\#(text(number))","id":"\#(number)"}"#, world)
         case .approve: try await decide(isApproved: true, world)
         case .deny: try await decide(isApproved: false, world)
         case .stop:
@@ -95,7 +125,7 @@ struct Chats: Feature {
         case .readTranscript:
             let found = try await transcript(world).map { "\($0.prompt) \($0.answer.status)" }
             try verify(
-                found == prompts.map { "\($0.number) \($0.status)" },
+                found == prompts.map { "\(text($0.number)) \($0.status)" },
                 "a transcript has each acknowledged prompt once", "\(found), expected \(prompts)")
         }
         answerQueuedPrompts()
@@ -115,10 +145,14 @@ struct Chats: Feature {
 
     // MARK: Model
 
+    private func text(_ number: Int) -> String { faults[number]?.rawValue ?? "\(number)" }
+
     private mutating func answerQueuedPrompts() {
         while waiting == nil, let index = prompts.firstIndex(where: { $0.status == .queued }) {
             prompts[index].status = .running
-            if prompts[index].number.isMultiple(of: 2) { finish(index, runsTool: true) }
+            let fault = faults[prompts[index].number]
+            if prompts[index].number.isMultiple(of: 2) { finish(index, runsTool: fault == nil) }
+            if fault == .rejects || fault == .refuses { prompts[index].status = .failed }
         }
     }
 

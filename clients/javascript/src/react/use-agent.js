@@ -14,7 +14,8 @@ function openChat(client, { name, key }) {
     const fail = () => Promise.reject(error)
     /** @type {import("../../types/index.js").ChatState} */
     const state = { ...loading, status: "error", error }
-    return { state, subscribe: () => () => {}, send: fail, stop: fail, approve: fail, loadOlder: fail }
+    return { state, subscribe: () => () => {}, send: fail, stop: fail, approve: fail, loadOlder: fail,
+      edit: fail, regenerate: fail, remove: fail }
   }
 }
 
@@ -31,6 +32,6 @@ export function useAgent(client, options) {
   const chat = useMemo(() => openChat(client, options), [client, name, keyIdentity(key)])
   const state = useSyncExternalStore(
     enabled ? chat.subscribe : subscribeToNothing, () => enabled ? chat.state : loading, () => loading)
-  const { send, stop, approve, loadOlder } = chat
-  return { ...state, send, stop, approve, loadOlder }
+  const { send, stop, approve, loadOlder, edit, regenerate, remove } = chat
+  return { ...state, send, stop, approve, loadOlder, edit, regenerate, remove }
 }

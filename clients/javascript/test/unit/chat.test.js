@@ -143,3 +143,18 @@ test("an action with the name of a built-in method is reachable through actions"
     ["history", "built-in history", "chat"])
   client.close()
 })
+
+test("a regenerated answer replaces the finished one, and a deleted exchange disappears", async () => {
+  const node = await openChat({ messages: [prompt("p"), answer("p")], numbers: [1] })
+  node.chat.regenerate("p")
+  await settle()
+  assert.equal((await node.reply("regenerateAnswer")).input, "p")
+  node.world.last.lose()
+  await node.connect({ ...running, numbers: [2] })
+  await node.chunks(node.take("uiStream"), ...opening, ...words("new"))
+  assert.deepEqual(node.texts, ["ok", "new"])
+  node.chat.remove("p-answer")
+  await settle()
+  await node.reply("deleteExchange")
+  assert.deepEqual(node.chat.state.messages, [])
+})

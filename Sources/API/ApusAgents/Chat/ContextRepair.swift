@@ -1,0 +1,106 @@
+import Apus
+import ApusModels
+
+/// A reduction of a conversation that the provider has rejected. It is stored once the provider accepts it.
+struct ContextRepair: Codable, Sendable {
+    /// With `position`, the step that was rejected. Earlier messages lose their provider-specific data.
+    var exchange: Int
+    var position: Int
+    /// The first of the exchanges before `exchange` that are omitted. Zero also omits the summary.
+    var omitsFrom: Int
+
+    /// Returns the reductions to try after a rejection, from the smallest to the largest.
+    static func candidates(
+        at step: MessageKey, after reason: AttemptFailureReason, db: Database
+    ) throws -> [Self] {
+        let earlier: SQL = "SELECT number FROM agent_exchanges WHERE number < \(step.exchange)"
+        let accepted =
+            try db.first(Int.self, "\(earlier) AND status = 'completed' ORDER BY number DESC LIMIT 1") ?? 0
+        // Directly after an accepted request, the new message is the probable cause, so the history is kept.
+        let suspectsHistory = step.position == 1 && accepted < step.exchange - 1
+        let starts =
+            suspectsHistory
+            ? [step.exchange, accepted + 1, accepted, 0] : reason.blamesReasoning ? [step.exchange] : []
+        return starts.map { Self(exchange: step.exchange, position: step.position, omitsFrom: $0) }
+    }
+
+    func store(in db: Database) throws {
+        try AgentSchema.repairs.create(in: db)
+        try db.execute("INSERT INTO agent_repairs VALUES (\(exchange), \(position), \(omitsFrom))")
+        if omitsFrom == 0 { try db.execute("DELETE FROM agent_summaries") }
+    }
+}
+
+/// Removes the messages that a provider rejected or a user withdrew from a conversation.
+struct ContextFilter {
+    private var repairs: [ContextRepair]
+    /// The first omitted position of each affected exchange.
+    private var omissions: [Int: Int] = [:]
+    private var stopped: Set<Int> = []
+
+    init(from first: Int, trying repair: ContextRepair?, db: Database) throws {
+        repairs = repair.map { [$0] } ?? []
+        if try AgentSchema.repairs.exists(in: db) {
+            repairs += try db.query(
+                ContextRepair.self, "SELECT * FROM agent_repairs WHERE exchange >= \(first)")
+        }
+        let condition: SQL =
+            "number >= \(first) AND status IN ('stopped', 'failed') AND \(ExchangeRow.isNotDeleted)"
+        for row in try db.query(ExchangeRow.self, ExchangeRow.query(where: condition)) {
+            // The description of `ModelCallFailed` is the only record of the cause that all releases store.
+            let cause = row.error?.prefix { $0 != ":" } ?? ""
+            if row.finishReason == .contentFilter || cause.hasSuffix("(invalidRequest)")
+                || cause.hasSuffix("(contextTooLong)")
+            {
+                omissions[row.number] = row.position - 1
+            } else if row.status == .stopped, row.position == 1 {
+                let hasBegun =
+                    try UsageLedger(db: db).usage(of: UsageLedger.scope(ofExchange: row.number)).steps > 0
+                if hasBegun { stopped.insert(row.number) } else { omissions[row.number] = 0 }
+            }
+        }
+    }
+
+    func apply(to messages: [StoredMessage]) -> [StoredMessage] {
+        let answered = Set(
+            messages.filter {
+                stopped.contains($0.key.exchange) && $0.key.position > 0 && !$0.modelMessages.isEmpty
+            }.map(\.key.exchange))
+        let signedFrom = repairs.map { MessageKey(exchange: $0.exchange, position: $0.position) }.max()
+        return messages.compactMap { stored in
+            var stored = stored
+            let key = stored.key
+            if key.position >= omissions[key.exchange] ?? .max
+                || repairs.contains(where: { $0.omitsFrom <= key.exchange && key.exchange < $0.exchange })
+            {
+                // The model must not repeat effects that it can no longer see.
+                let names = stored.calls.filter { $0.row.state == .succeeded }.map(\.call.name).joined(
+                    separator: ", ")
+                let note = "[These tools ran successfully, but their results were removed: \(names).]"
+                return names.isEmpty ? nil : StoredMessage(key: key, message: .user(note))
+            }
+            if let signedFrom, key < signedFrom { stored.message = stored.message.portable }
+            if key.position == 0, stopped.contains(key.exchange), !answered.contains(key.exchange) {
+                stored.message = .user(stored.message.text + "\n\n[The user stopped this request.]")
+            }
+            return stored
+        }
+    }
+}
+
+extension ChatMessage {
+    /// The message without reasoning, signatures and other data that is valid only in its original context.
+    var portable: ChatMessage {
+        ChatMessage(
+            role: role,
+            parts: parts.compactMap { part in
+                switch part {
+                case .text, .toolResult: return part
+                case .toolCall(var call):
+                    call.providerFields = nil
+                    return .toolCall(call)
+                case .reasoning, .opaque: return nil
+                }
+            })
+    }
+}

@@ -1,0 +1,38 @@
+import Apus
+import ApusModels
+
+/// A text that a chat's `context:` closure returned, with the first step that received it.
+///
+/// The first version is part of the system prompt. Later versions are messages, because a changed system
+/// prompt would invalidate the provider's signed reasoning.
+struct ContextVersion: Decodable {
+    /// The size of the outdated versions above which the system prompt is replaced instead.
+    private static let outdatedBytesMax: Int = 32 << 10
+
+    var exchange: Int
+    var position: Int
+    var text: String
+
+    var step: MessageKey { MessageKey(exchange: exchange, position: position) }
+    var message: ChatMessage {
+        .user("[The application has replaced the context in your instructions with this:]\n\(text)")
+    }
+
+    /// Stores `text` if it is new, and returns all versions that the model receives.
+    static func update(to text: String, at step: MessageKey, keepsPrefix: Bool, db: Database) throws -> [Self]
+    {
+        try AgentSchema.contexts.create(in: db)
+        var versions = try db.query(Self.self, "SELECT * FROM agent_contexts ORDER BY rowid")
+        if versions.last?.text == text, keepsPrefix || versions.count == 1 { return versions }
+        let isLarge = text.utf8.count > outdatedBytesMax
+        if !keepsPrefix || isLarge || versions.reduce(0, { $0 + $1.message.contentBytes }) > outdatedBytesMax
+        {
+            try db.execute("DELETE FROM agent_contexts")
+            versions = []
+        }
+        if !isLarge {
+            try db.execute("INSERT INTO agent_contexts VALUES (\(step.exchange), \(step.position), \(text))")
+        }
+        return versions + [Self(exchange: step.exchange, position: step.position, text: text)]
+    }
+}

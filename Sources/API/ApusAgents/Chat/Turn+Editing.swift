@@ -1,0 +1,77 @@
+import Apus
+
+/// The commands that change earlier messages. They do not undo the effects or the usage of an answer.
+extension Turn where Definition: ChatAgent {
+    /// Deletes a prompt with its answer, which is stopped if it is unfinished.
+    /// - Throws: The `ActorError` `unknown_message`.
+    public mutating func deleteExchange(id: String) throws {
+        let row = try exchange(id)
+        try delete(row.number...row.number)
+        broadcast(\.chat.prompted, row.id)
+    }
+
+    /// Answers a prompt again, and deletes all later exchanges.
+    ///
+    /// A failed answer continues after its last tool results, so those tools do not run again.
+    /// - Throws: The `ActorError` `unknown_message`.
+    public mutating func regenerateAnswer(id: String) throws {
+        let old = try exchange(id)
+        let messages = try Transcript(db: db).messages(where: "exchange = \(old.number)")
+        try delete(old.number...Int.max)
+        try submit(Prompt(messages.first?.message.text ?? "", id: old.id))
+        let kept = messages.dropFirst().prefix {
+            !$0.calls.isEmpty && ($0.key != old.step || old.finishReason == nil)
+        }
+        guard old.status == .failed, let last = kept.last?.key.position else { return }
+        let new = try exchange(old.id)
+        for stored in kept {
+            try insert(
+                stored.message.parts, at: MessageKey(exchange: new.number, position: stored.key.position))
+            for (_, row) in stored.calls {
+                try db.execute(
+                    """
+                    INSERT INTO agent_calls VALUES (\(new.number), \(row.position), \(row.place),
+                        \(row.state), \(row.approved), \(row.output), \(row.tag))
+                    """)
+            }
+        }
+        try db.execute("UPDATE agent_exchanges SET position = \(last + 1) WHERE number = \(new.number)")
+        finish(new.step.stream)
+        open(MessageKey(exchange: new.number, position: last + 1).stream)
+    }
+
+    /// Deletes the exchanges that an edited prompt replaces, unless that edit is already stored.
+    mutating func deleteForEdit(_ id: String, by prompt: Prompt) throws {
+        let transcript = Transcript(db: db)
+        if let known = try prompt.id.flatMap(transcript.exchange(id:)),
+            try transcript.message(MessageKey(exchange: known.number, position: 0))?.message.text
+                == prompt.content
+        {
+            return
+        }
+        try delete(try exchange(id).number...Int.max)
+    }
+
+    private func exchange(_ messageID: String) throws -> ExchangeRow {
+        let id = UIMessage.promptID(ofAnswer: messageID) ?? messageID
+        guard try AgentSchema.chat.exists(in: db), let row = try Transcript(db: db).exchange(id: id) else {
+            throw ActorError("unknown_message", "the chat has no prompt \"\(id.prefix(128))\"")
+        }
+        return row
+    }
+
+    private mutating func delete(_ numbers: ClosedRange<Int>) throws {
+        for row in try Transcript(db: db).unfinished() where numbers.contains(row.number) {
+            try stopAnswers(id: row.id)
+        }
+        let range: SQL = "BETWEEN \(numbers.lowerBound) AND \(numbers.upperBound)"
+        try db.execute("DELETE FROM agent_messages WHERE exchange \(range)")
+        try db.execute("DELETE FROM agent_calls WHERE exchange \(range)")
+        try db.execute("DELETE FROM agent_summaries WHERE exchange >= \(numbers.lowerBound)")
+        try db.execute(
+            """
+            UPDATE agent_exchanges SET id = id || '~' || number || '-answer', error = NULL
+            WHERE number \(range) AND \(ExchangeRow.isNotDeleted)
+            """)
+    }
+}

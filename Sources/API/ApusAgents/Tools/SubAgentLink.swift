@@ -1,0 +1,75 @@
+import Apus
+
+/// A task that this actor has given to a chat in another actor. Its ID is that of the grant and the prompt.
+struct SubAgentLink: Codable, Sendable {
+    struct Row: Decodable, Sendable { var link: SubAgentLink }
+
+    var address: String
+    /// The usage scope of the caller.
+    var scope: String
+    /// The tool call that waits for the answer, if it is in the transcript.
+    var call: CallKey?
+    var sharesApprovals: Bool
+
+    static func query(_ id: String) -> SQL { "SELECT link FROM agent_links WHERE id = \(id)" }
+
+    static func load(_ id: String, from db: Database) throws -> SubAgentLink? {
+        try AgentSchema.links.exists(in: db) ? db.first(Row.self, query(id))?.link : nil
+    }
+}
+
+/// A sub-agent's tool call that needs approval, as the caller's transcript stores it.
+///
+/// It is the `output` of an additional row of `agent_calls`, which no model receives.
+struct RelayedCall: Codable, Sendable {
+    var link: String
+    /// The place of the call that waits for the sub-agent.
+    var parentPlace: Int
+    var use: ToolUse
+}
+
+extension Turn {
+    mutating func add(_ link: SubAgentLink, id: String) throws {
+        try AgentSchema.links.create(in: db)
+        try db.execute("INSERT OR REPLACE INTO agent_links VALUES (\(id), \(link))")
+        if link.call != nil { start(.poll(id: id, stops: false)) }
+    }
+
+    /// Frees a grant whose call has ended. The sub-agent is then stopped, and its usage charged.
+    mutating func releaseGrant(_ id: String) throws {
+        let ledger = UsageLedger(db: db)
+        guard try ledger.grant(id) != nil else { return }
+        try ledger.release(grant: id)
+        if try SubAgentLink.load(id, from: db) != nil { start(.poll(id: id, stops: true)) }
+    }
+
+    /// Frees the grants of one call, or of all answers.
+    mutating func releaseGrants(of call: CallKey? = nil) throws {
+        for id in try UsageLedger(db: db).grantsOfAnswers()
+        where try call == nil || SubAgentLink.load(id, from: db)?.call == call {
+            try releaseGrant(id)
+        }
+    }
+
+    /// Notifies the readers of a step, and the agent that waits for its answer, that a call has changed.
+    mutating func noteChange(of step: MessageKey) throws {
+        publish(.changed, in: step)
+        guard try AgentSchema.links.exists(in: db) else { return }
+        let query: SQL = """
+            SELECT id FROM agent_exchanges JOIN agent_callers USING (id) WHERE number = \(step.exchange)
+            AND EXISTS (SELECT 1 FROM agent_calls WHERE \(StoredMessage.condition(for: step))
+                AND (state = 'awaitingApproval' OR approved IS NOT NULL))
+            """
+        if let id = try db.first(String.self, query) { start(.notify(id: id)) }
+    }
+
+    /// Performs a request after this turn. A schedule is durable without being part of the run's history.
+    mutating func start(_ request: SubAgentRequest, after delay: Duration = .zero) {
+        guard
+            DeclarationTable<Definition.Actions>.shared.members.contains(where: {
+                $0.name == SubAgentRequest.action
+            })
+        else { return }
+        schedule(after: delay) { _ in request.call }
+    }
+}

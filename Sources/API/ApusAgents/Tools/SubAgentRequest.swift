@@ -1,0 +1,155 @@
+import Apus
+import ApusBase
+
+/// The input of the action through which a chat and its sub-agents coordinate. Clients cannot call it.
+enum SubAgentRequest: Codable, Sendable, InternalMessage {
+    /// In the caller: fetches and stores the sub-agent's status.
+    case poll(id: String, stops: Bool, failures: Int = 0)
+    /// In the sub-agent: asks the caller to poll.
+    case notify(id: String, failures: Int = 0)
+    /// In the sub-agent: remembers the caller, and returns the status.
+    case status(id: String, caller: String, stops: Bool)
+    /// In the sub-agent: applies the decision of a user, whose request context is encoded.
+    case decide(approval: Approval, user: [UInt8]?)
+
+    struct Status: Codable, Sendable {
+        /// The calls that await approval, or have received a decision.
+        var uses: [ToolUse] = []
+        var usage: Usage = .init()
+    }
+
+    static let action: String = "chat-sub-agent"
+    /// With doubling delays, the retries last about three days.
+    fileprivate static let failuresMax: Int = 18
+
+    var call: ActionCall<Status> { ActionCall(Self.action, self) }
+}
+
+extension ActionContext where Definition: ChatAgent {
+    func perform(_ request: SubAgentRequest) async throws -> SubAgentRequest.Status {
+        guard caller == nil else {
+            throw ActorError(.forbidden, "only agents may call \(SubAgentRequest.action)")
+        }
+        switch request {
+        case .poll(let id, let stops, let failures):
+            do { try await poll(id, stops: stops) } catch is ActorError {
+                try await retry(.poll(id: id, stops: stops, failures: failures + 1), after: failures)
+            }
+        case .notify(let id, let failures):
+            guard
+                let caller = try await db.first(
+                    String.self, "SELECT address FROM agent_callers WHERE id = \(id)")
+            else { break }
+            do { try await send(.poll(id: id, stops: false), to: caller) } catch is ActorError {
+                try await retry(.notify(id: id, failures: failures + 1), after: failures)
+            }
+        case .status(let id, let caller, let stops):
+            return try await turn { try $0.status(of: id, for: caller, stops: stops) }
+        case .decide(let approval, let user):
+            try await decide([approval], as: try user.map(RequestContext.decode))
+        }
+        return SubAgentRequest.Status()
+    }
+
+    /// Passes each decision on a sub-agent's call to that sub-agent, which can reject it.
+    func forward(_ approvals: [Approval], as user: RequestContext?) async throws {
+        for approval in approvals {
+            guard let key = CallKey(publicID: approval.id),
+                let stored = try await AnswerReader(context: self).messages(
+                    where: StoredMessage.condition(for: key.message)
+                ).first,
+                stored.visibleParts.toolUses.contains(where: {
+                    $0.id == approval.id && $0.state == .awaitingApproval
+                }),
+                let relayed = stored.relayed.first(where: { $0.row.key == key })?.call,
+                let link = try await link(relayed.link)
+            else { continue }
+            guard link.sharesApprovals || user?.name == nil else {
+                throw ActorError(
+                    .forbidden,
+                    "decide on this call in \(link.address), or declare the tool with sharesApprovals: true")
+            }
+            let decision = Approval(id: relayed.use.id, approved: approval.approved, reason: approval.reason)
+            try await send(.decide(approval: decision, user: user?.encoded()), to: link.address)
+        }
+    }
+
+    private func link(_ id: String) async throws -> SubAgentLink? {
+        guard try await !db.rows(AgentSchema.links.probe).isEmpty else { return nil }
+        return try await db.first(SubAgentLink.Row.self, SubAgentLink.query(id))?.link
+    }
+
+    private func poll(_ id: String, stops: Bool) async throws {
+        guard let link = try await link(id) else { return }
+        let status = try await send(.status(id: id, caller: "\(try address)", stops: stops), to: link.address)
+        try await turn("store") { turn in
+            if let call = link.call { try turn.relay(status.uses, of: id, beside: call) }
+            guard stops, try turn.db.execute("DELETE FROM agent_links WHERE id = \(id)").changedRows > 0
+            else { return }
+            try UsageLedger(db: turn.db).charge(status.usage, to: link.scope)
+        }
+    }
+
+    private func retry(_ request: SubAgentRequest, after failures: Int) async throws {
+        guard failures < SubAgentRequest.failuresMax else { return }
+        try await turn("retry") { $0.start(request, after: .seconds(1 << failures)) }
+    }
+
+    @discardableResult
+    private func send(_ request: SubAgentRequest, to path: String) async throws -> SubAgentRequest.Status {
+        guard let target = ActorAddress(path: path) else {
+            throw ActorError.badRequest("\(path) is not an actor's address")
+        }
+        return try await call(request.call, at: target)
+    }
+}
+
+extension Turn where Definition: ChatAgent {
+    fileprivate mutating func status(
+        of id: String, for caller: String, stops: Bool
+    ) throws -> SubAgentRequest.Status {
+        for schema in [AgentSchema.chat, .links] { try schema.create(in: db) }
+        try db.execute("INSERT OR IGNORE INTO agent_callers VALUES (\(id), \(caller))")
+        if stops {
+            // The prompt may still be in the queue. This row then keeps it from being answered.
+            try db.execute("INSERT OR IGNORE INTO agent_exchanges (id, status) VALUES (\(id), 'stopped')")
+            try stopAnswers(id: id)
+        }
+        let transcript = Transcript(db: db)
+        guard let row = try transcript.exchange(id: id) else { return SubAgentRequest.Status() }
+        var uses = try transcript.messages(where: "exchange = \(row.number)").flatMap(\.visibleParts.toolUses)
+            .filter { $0.state == .awaitingApproval || $0.isApproved != nil }
+        // The results of tools remain private to the sub-agent.
+        for index in uses.indices { uses[index].output = nil }
+        return SubAgentRequest.Status(uses: uses, usage: try transcript.answer(of: row).usage)
+    }
+
+    fileprivate mutating func relay(_ uses: [ToolUse], of link: String, beside call: CallKey) throws {
+        let (transcript, step) = (Transcript(db: db), call.message)
+        guard !uses.isEmpty, let stored = try transcript.message(step) else { return }
+        var place = stored.calls.count + stored.relayed.count
+        for use in uses {
+            if let known = stored.relayed.first(where: { $0.call.link == link && $0.call.use.id == use.id })?
+                .row
+            {
+                // Statuses can arrive out of order, so a call only moves forward.
+                guard !known.state.isFinished, use.state != .awaitingApproval else { continue }
+                try db.execute(
+                    """
+                    UPDATE agent_calls SET state = \(use.state), approved = \(use.isApproved)
+                    WHERE \(known.key.condition)
+                    """)
+            } else {
+                try db.execute(
+                    """
+                    INSERT INTO agent_calls VALUES (\(step.exchange), \(step.position), \(place),
+                        \(use.state), \(use.isApproved),
+                        \(RelayedCall(link: link, parentPlace: call.place, use: use)),
+                        lower(hex(randomblob(4))))
+                    """)
+                place += 1
+            }
+        }
+        if try transcript.isInProgress(step) { try noteChange(of: step) }
+    }
+}

@@ -1,0 +1,185 @@
+import ApusAgents
+import ApusClient
+import ApusTesting
+import Testing
+
+/// A scripted model whose responses are changed afterward.
+private struct Altered: ChatModel {
+    let model: ScriptedModel
+    let change: @Sendable (inout ModelResponse, ModelRequest) -> Void
+
+    func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
+        var response = try await model.respond(to: request, onDelta: onDelta)
+        change(&response, request)
+        return response
+    }
+}
+
+@Suite("Chats recover without an operator", .timeLimit(.minutes(2)))
+struct ChatRecoveryTests {
+    @Test(
+        "Only a response that ended normally runs tools or completes",
+        arguments: [ModelResponse.FinishReason.length, .contentFilter, .other])
+    func abnormalEnd(reason: ModelResponse.FinishReason) async throws {
+        let model = Altered(model: ScriptedModel(.call("note", ["value": "x"]), .text("Cu"))) { response, _ in
+            (response.finishReason, response.usage.reasoningTokens) = (reason, 1)
+        }
+        let exchange = try await TestNode(model: model).ask("Go")
+        #expect(exchange.toolUses.map(\.state) == [.failed])
+        #expect(exchange.answer.status == .failed && exchange.answer.finishReason == reason)
+        #expect(exchange.answer.usage.reasoningTokens == exchange.steps.count)
+    }
+
+    @Test("A summary that was cut short is not used")
+    func cutSummary() async throws {
+        let model = Altered(model: ScriptedModel { _ in .text("Fine.") }) {
+            if $1.tools.isEmpty { $0.finishReason = .length }
+        }
+        let node = try await TestNode(model: model) {
+            $0.chatOptions.compaction = Compaction(thresholdTokens: 2)
+        }
+        for prompt: Prompt in ["Order 4711", "Which order?"] { try await node.ask(prompt) }
+        #expect(model.model.requests.map(\.messages.count) == [1, 1, 3])
+        #expect(model.model.requests.last?.messages.first == .user("Order 4711"))
+    }
+
+    @Test(
+        "A rejected prompt, tool result or answer is omitted, and the rest is kept",
+        arguments: ["BAD", "tool", "answer"])
+    func rejection(prompt: String) async throws {
+        let model = ScriptedModel { request in
+            if "\(request.messages)".contains("BAD") {
+                throw ModelError(.invalidRequest, "filtered", status: 400)
+            }
+            let last = request.messages.last?.text
+            return last == "tool"
+                ? .call("weather", ["city": "BAD"]) : .text(last == "answer" ? "BAD" : "Fine.")
+        }
+        let node = try await TestNode(model: model)
+        for text in ["First", prompt] { try await node.ask(Prompt(text)) }
+        // A rejection directly after a completed answer is attributed to the new prompt.
+        #expect(try await node.ask("Hello").answer.status == (prompt == "answer" ? .failed : .completed))
+        #expect(try await node.ask("Hello").answer.status == .completed)
+        #expect(try await node.ask("Hello").answer.usage.attempts == 1)
+        let sent = model.requests.last?.messages.map(\.text) ?? []
+        #expect(sent.first == "First")
+        #expect(sent.joined().contains("weather") == (prompt == "tool"))
+    }
+
+    @Test("A note keeps signed reasoning valid, and reasoning that the provider rejects is omitted")
+    func signedReasoning() async throws {
+        let thought = MessagePart.reasoning(
+            Reasoning(text: "", providerFields: ProviderFields(provider: "p", json: [:])))
+        let script = ScriptedModel {
+            $0.messages.count == 1 ? .call("note", ["value": "tea"]) : .text("Fine.")
+        }
+        let node = try await TestNode(
+            model: Altered(model: script) { response, _ in response.message.parts.insert(thought, at: 0) })
+        try await node.ask("Go")
+        script.fail(with: ModelError(.invalidRequest, "invalid signature", status: 400))
+        for _ in 0..<2 { #expect(try await node.ask("Hello").answer.status == .completed) }
+        let sent = script.requests.map(\.messages)
+        try #require(sent.map { $0.count { $0.parts.contains(thought) } } == [0, 1, 2, 0, 1])
+        #expect(script.requests[2].system == "Help." && sent[2].starts(with: sent[1]))
+        #expect(sent[1].last?.text.hasSuffix("tea") == true)
+    }
+
+    @Test("A deploy can add, remove and change tools while an answer waits", arguments: 0..<4)
+    func deploy(change: Int) async throws {
+        func set(_ name: String) -> Tool<Support> {
+            .set(name) {
+                1
+            } tools: { _ in
+                []
+            }
+        }
+        let old: [Tool<Support>] = [
+            set("old"), .step("look", "") { (_: Int) in "seen" },
+            .workflow("hold", "") { (scope, _: Int) in
+                try await scope.step("reserve") {
+                } rollback: {
+                }
+                try await scope.sleep("long", for: .days(1))
+            },
+        ]
+        let new: [[Tool<Support>]] = [
+            [set("new")] + old, [],
+            [
+                .turn("look", "") { (_, _: Int) in "other" },
+                .workflow("hold", "") { (_, _: City) in "other" },
+            ],
+            [.workflow("look", "") { (_, _: Int) in "other" }, .step("hold", "") { (_: Int) in "other" }],
+        ]
+        let calls = ScriptedModel.Reply.call("look", ["value": 1]) + .call("hold", ["value": 1])
+        let model = ScriptedModel(calls + .call("refund", ["value": 100]), .text("Done."))
+        let node = try await TestNode(model: model) { $0.extraTools = old }
+        let id = try #require(try await node.ask(Prompt("Go", id: "m")).toolUses.last?.id)
+        for tools in [new[change], old] {
+            try node.deploy(Shop(support: Support(model: model, extraTools: tools)))
+            try await node.advance(by: .days(2))
+        }
+        try await node.chat.approve(Approval(id: id, approved: true))
+        let exchange = try await node.exchange("m")
+        #expect(
+            exchange.toolUses.map(\.state) == [.succeeded, change == 0 ? .succeeded : .failed, .succeeded])
+        #expect(exchange.toolUses.first?.output == "seen")
+        #expect(exchange.answer.status == .completed)
+    }
+
+    @Test("An oversized turn and ambiguous arguments give error results, and an optional set may fail")
+    func toolFailures() async throws {
+        let model = ScriptedModel(
+            .call("fill") + .call("refund", ["value": 1, "value": 900]), .text("Sorry."))
+        let fill = Tool<Support>.turn("fill", "") { (turn, _: NoInput) in
+            turn.state.text = String(repeating: "x", count: 1_100_000)
+        }
+        let broken = Tool<Support>.set("broken") { () -> Int in
+            throw Unretryable("down")
+        } tools: { _ in
+            []
+        }
+        let exchange = try await TestNode(model: model) { $0.extraTools = [fill, broken.optional()] }.ask(
+            "Go")
+        #expect(exchange.toolUses.map(\.state) == [.failed, .failed])
+        #expect(exchange.answer.status == .completed)
+    }
+
+    @Test("Results that exceed the context window are shortened")
+    func longResults() async throws {
+        let model = ScriptedModel { request in
+            guard let result = request.messages.last?.toolResults.first else { return .call("dump") }
+            if result.content.utf8.count > 9_000 { throw ModelError(.contextTooLong, "long", status: 400) }
+            return .text("Read.")
+        }
+        let node = try await TestNode(model: model) {
+            $0.extraTools = [.step("dump", "") { (_: NoInput) in String(repeating: "x", count: 30_000) }]
+        }
+        #expect(try await node.ask("Go").answer.text == "Read.")
+    }
+
+    @Test("A fallback model answers, and a retry of a failed answer does not repeat its tools")
+    func fallbackAndRetry() async throws {
+        let (first, second) = (
+            ScriptedModel { _ in .text("Done.") }, ScriptedModel(.call("note", ["value": "x"]))
+        )
+        first.fail(with: ModelError(.quotaExceeded, "no credit", status: 402), times: 2)
+        let node = try await TestNode(model: first) { $0.chatOptions.model.fallbacks = [second] }
+        #expect(try await node.ask(Prompt("Go", id: "m")).answer.status == .failed)
+        try await node.chat.regenerateAnswer("m")
+        #expect(try await node.exchange("m").answer.text == "Done.")
+        #expect(first.requests.last?.messages.map(\.role) == [.user, .assistant, .tool])
+        #expect(try await node.chat.column("SELECT text FROM notes") == ["x"])
+    }
+
+    @Test("The default retries outlast a rate limit of one minute")
+    func rateLimit() async throws {
+        let model = ScriptedModel(.text("Fine."))
+        model.fail(with: ModelError(.rateLimited, "slow down", status: 429), times: 5)
+        let node = try await TestNode(model: model) { $0.chatOptions = ChatOptions() }
+        try await node.ask(Prompt("Go", id: "m"))
+        for status in [AnswerStatus.running, .completed] {
+            try await node.advance(by: .minutes(1))
+            #expect(try await node.exchange("m").answer.status == status)
+        }
+    }
+}
