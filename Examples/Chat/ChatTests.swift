@@ -27,6 +27,6 @@ private struct Shop: Registry {
 
 @Test func demoModelCallsTheWeatherTool() async throws {
     let node = try await TestNode(Shop())
-    let answer = try await node.client.chat("a").request("What is the weather in Rome?", from: \.prompts)
+    let answer = try await node.client.chat("a").request("What is the weather in Rome?", to: \.prompts)
     #expect(answer.text == "Here is the result: 72°F in Rome")
 }

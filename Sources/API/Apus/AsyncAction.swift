@@ -177,7 +177,18 @@ extension ActionContext {
     ) async throws -> Output {
         let call = action(ActionsOf())
         let outgoing = try OutgoingCall(call, of: ActorAddress.of(kind, key))
-        return try PayloadCoding.decode(Output.self, from: try await driver.call(outgoing))
+        return try PayloadCoding.decode(Output.self, from: try await driver.call(outgoing, within: nil) ?? [])
+    }
+
+    /// Calls another actor, and returns `nil` after the timeout. The action can still execute in that case.
+    public func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
+        _ kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration,
+        action: (ActionsOf<Other>) -> ActionCall<Output>
+    ) async throws -> Output? {
+        let outgoing = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
+        return try await driver.call(outgoing, within: timeout).map {
+            try PayloadCoding.decode(Output.self, from: $0)
+        }
     }
 }
 
@@ -201,8 +212,8 @@ package protocol ActionDriver: AnyObject, Sendable {
     @concurrent func rows(_ sql: SQL) async throws -> [SQLRow]
     /// Starts to read one of the actor's durable streams. The closure returns the JSON of each event.
     func readStream(_ request: StreamRequest) -> () async throws -> Payload?
-    /// Calls another actor and returns its output as JSON.
-    @concurrent func call(_ call: OutgoingCall) async throws -> [UInt8]
+    /// Calls another actor and returns its output as JSON, or nil after the timeout.
+    @concurrent func call(_ call: OutgoingCall, within timeout: Duration?) async throws -> [UInt8]?
 }
 
 extension ActorAsyncAction: ErasedAsyncAction {

@@ -6,3 +6,21 @@ import ApusProtocol
 public func ~= (code: ActorError.Code, error: any Error) -> Bool {
     (error as? ActorError ?? (error as? any ActorErrorWrapper)?.wrappedError)?.is(code) ?? false
 }
+
+extension RunFailure: ActorErrorWrapper {
+    /// Converts the error of any `awaitRun`. Returns `nil` unless the awaited run failed or was cancelled.
+    public init?(_ error: any Error) {
+        guard let error = error as? ActorError ?? (error as? any ActorErrorWrapper)?.wrappedError,
+            error.is(.runFailed) || error.is(.runCancelled)
+        else { return nil }
+        let type = error.metadata["type"] ?? "cancelled"
+        self.init(.run, type: type, message: String(error.message.trimmingPrefix("\(type): ")))
+    }
+
+    package var wrappedError: ActorError? {
+        guard subject == .run else { return nil }
+        return type == "cancelled"
+            ? ActorError(.runCancelled, message)
+            : ActorError(.runFailed, "\(type): \(message)", metadata: ["type": type])
+    }
+}

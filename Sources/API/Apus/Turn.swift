@@ -103,7 +103,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// Sends a message to another actor exactly once, if the turn commits. Creates that actor if necessary.
     ///
     /// ```swift
-    /// turn.send(Approval(approved: true), to: \.approval, of: \Shop.order, key: "order-123")
+    /// turn.send(Approval(approved: true), to: \.approval, of: \Shop.order, "order-123")
     /// ```
     ///
     /// Messages from one actor to another arrive in order. An undeliverable message is stored with the sender
@@ -119,10 +119,30 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     ///   - deduplicationKey: The message is ignored if the queue received this key in the last 24 hours.
     public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>, of kind: KeyPath<R, Other>,
+        _ key: String..., delay: Duration = .zero, priority: UInt8 = 0, deduplicationKey: String? = nil
+    ) {
+        send(
+            body, queue, kind, key, delay,
+            MessageOptions(priority: priority, deduplicationKey: deduplicationKey))
+    }
+
+    /// The former spelling of `send`, with a label for the key.
+    @available(*, deprecated, renamed: "send(_:to:of:_:delay:priority:deduplicationKey:)")
+    @_disfavoredOverload
+    public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
+        _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>, of kind: KeyPath<R, Other>,
         key: String..., delay: Duration = .zero, priority: UInt8 = 0, deduplicationKey: String? = nil
     ) {
+        send(
+            body, queue, kind, key, delay,
+            MessageOptions(priority: priority, deduplicationKey: deduplicationKey))
+    }
+
+    private mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
+        _ body: Body, _ queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>, _ kind: KeyPath<R, Other>,
+        _ key: [String], _ delay: Duration, _ options: MessageOptions
+    ) {
         do {
-            let options = MessageOptions(priority: priority, deduplicationKey: deduplicationKey)
             effects.posts.append(
                 try OutgoingPost(
                     body, to: queue, of: ActorAddress.of(kind, key), delay: delay, options: options))

@@ -36,15 +36,18 @@ extension Workflow {
     /// ```swift
     /// let price = try await workflow.request("quote", item, to: \.quotes, of: \Shop.supplier, "acme")
     /// ```
+    /// `delay`, `priority` and `deduplicationKey` work as in `send`.
     /// - Throws: An `ActorError` if the queue is full, or if the other run fails on the message or has ended.
     ///   The error is recorded like a result.
     public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
-        of kind: KeyPath<R, Other>, _ key: String...
+        of kind: KeyPath<R, Other>, _ key: String..., delay: Duration = .zero, priority: UInt8 = 0,
+        deduplicationKey: String? = nil
     ) async throws -> Reply {
         let call = try OutgoingCall(
             OutgoingPost(
-                body, to: queue, of: ActorAddress.of(kind, key), delay: .zero, options: MessageOptions()))
+                body, to: queue, of: ActorAddress.of(kind, key), delay: delay,
+                options: MessageOptions(priority: priority, deduplicationKey: deduplicationKey)))
         // Only a call with a timeout ends without a response.
         let reply = try await driver.call(name, in: scope, call, within: nil) ?? []
         return try record(of: name).read(Reply.self, from: reply)
@@ -54,11 +57,13 @@ extension Workflow {
     /// timeout. The message stays queued in that case.
     public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
-        of kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration
+        of kind: KeyPath<R, Other>, _ key: String..., delay: Duration = .zero, priority: UInt8 = 0,
+        deduplicationKey: String? = nil, within timeout: Duration
     ) async throws -> Reply? {
         let call = try OutgoingCall(
             OutgoingPost(
-                body, to: queue, of: ActorAddress.of(kind, key), delay: .zero, options: MessageOptions()))
+                body, to: queue, of: ActorAddress.of(kind, key), delay: delay,
+                options: MessageOptions(priority: priority, deduplicationKey: deduplicationKey)))
         return try await driver.call(name, in: scope, call, within: timeout)
             .map { try record(of: name).read(Reply.self, from: $0) }
     }
@@ -98,12 +103,36 @@ extension OutgoingCall {
     /// Requires format version 3.
     private static let requestPrefix = "apus:request:"
 
+    /// The prefix of a request with options, followed by `DELAY/PRIORITY/KEY/QUEUE`. Requires format version 4.
+    private static let optionsPrefix: String = "apus:request-with:"
+
     fileprivate init(_ request: OutgoingPost) {
-        self.init(Self.requestPrefix + request.queue, request.body, of: request.target)
+        let (options, millis) = (
+            request.options, (UInt64(clamping: request.delay.wholeMicroseconds) + 999) / 1_000
+        )
+        let key = ActorKey.percentEncoded(options.deduplicationKey ?? "")
+        let prefix =
+            millis == 0 && options == MessageOptions()
+            ? Self.requestPrefix : "\(Self.optionsPrefix)\(millis)/\(options.priority)/\(key)/"
+        self.init(prefix + request.queue, request.body, of: request.target)
     }
 
     /// Returns the queue name if `action` encodes a queue request, and nil otherwise.
-    package static func queue(requestedBy action: String) -> String? {
-        action.hasPrefix(requestPrefix) ? String(action.dropFirst(requestPrefix.count)) : nil
+    package static func queue(requestedBy action: String) -> String? { request(in: action)?.queue }
+
+    package static func request(in action: String) -> (queue: String, options: MessageOptions)? {
+        if action.hasPrefix(requestPrefix) {
+            return (String(action.dropFirst(requestPrefix.count)), MessageOptions())
+        }
+        guard action.hasPrefix(optionsPrefix) else { return nil }
+        let parts = action.dropFirst(optionsPrefix.count).split(
+            separator: "/", maxSplits: 3, omittingEmptySubsequences: false)
+        guard parts.count == 4, let millis = UInt64(parts[0]), let priority = UInt8(parts[1]) else {
+            return nil
+        }
+        let key = parts[2].isEmpty ? nil : parts[2].percentDecoded
+        return (
+            String(parts[3]), MessageOptions(delayMillis: millis, priority: priority, deduplicationKey: key)
+        )
     }
 }

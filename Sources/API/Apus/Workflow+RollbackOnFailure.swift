@@ -1,6 +1,6 @@
 import ApusWorkflowCore
 
-/// Steps with a result or a commit turn that are compensated even if their outcome is unknown (W54).
+/// Steps with a result that are compensated even if their outcome is unknown (W54).
 extension Workflow {
     /// Performs an effect whose compensation can run even if the step has no result.
     ///
@@ -74,38 +74,6 @@ extension Workflow {
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
         rollback: @escaping @Sendable (Value?) async throws -> Void
     ) async throws -> Value {
-        try await step(
-            name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,
-            rollback: rollback)
-    }
-
-    /// Performs an effect and its commit turn; the compensation can run even if the step fails.
-    public mutating func step(
-        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        rollbackOnFailure: Bool,
-        _ effect: @escaping @Sendable () async throws -> Void,
-        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
-        rollback: @escaping @Sendable () async throws -> Void
-    ) async throws {
-        _ = try await driver.step(
-            StepRequest(
-                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: false, effect: Self.recording(effect), commit: committing(commit),
-                rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure,
-                limit: limit, formerName: formerly))
-    }
-
-    /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
-    public mutating func step(
-        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
-        rollbackOnFailure: Bool,
-        _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
-        commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
-        rollback: @escaping @Sendable () async throws -> Void
-    ) async throws {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,

@@ -9,6 +9,7 @@ extension Workflow {
     ///   - name: Identifies the step in the history. It must be unique within its scope.
     ///   - formerly: The step's name before a rename. A run that started the step under that name keeps it,
     ///     with its idempotency key.
+    ///   - limit: A concurrency or rate limit for which each attempt and the compensation wait.
     ///   - retry: The retry policy. The default retries indefinitely.
     ///   - retryIf: Receives the error of an attempt. Return `false` to fail the step immediately.
     ///   - timeout: The time limit of one attempt, or `nil` for no limit.
@@ -19,16 +20,18 @@ extension Workflow {
     /// - Throws: ``StepFailure`` when no retries remain.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), ephemeral: Bool = false,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        ephemeral: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Value,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
-        try await step(
-            name, formerly: formerly, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout,
-            ephemeral: ephemeral, effect,
-            rollback: rollback)
+        let result = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
+                ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
+                rollback: compensation(rollback, of: name), limit: limit, formerName: formerly))
+        return try record(of: name).value(of: result, as: Value.self)
     }
 
     /// Performs a side effect that has no result.
@@ -36,45 +39,58 @@ extension Workflow {
     /// With `rollbackOnFailure`, the step is compensated even if it fails, because it may have had a partial
     /// effect.
     public mutating func step(
-        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), ephemeral: Bool = false, rollbackOnFailure: Bool = false,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        ephemeral: Bool = false, rollbackOnFailure: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
-        try await step(
-            name, formerly: formerly, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout,
-            ephemeral: ephemeral,
-            rollbackOnFailure: rollbackOnFailure, effect, rollback: rollback)
+        _ = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
+                ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
+                rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure, limit: limit,
+                formerName: formerly))
     }
 
     /// Performs a side effect, then commits its result together with a turn that runs exactly once.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
-        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), _ effect: @escaping @Sendable () async throws -> Value,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        _ effect: @escaping @Sendable () async throws -> Value,
         commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void,
         rollback: (@Sendable (Value) async throws -> Void)? = nil
     ) async throws -> Value {
-        try await step(
-            name, formerly: formerly, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, effect,
-            commit: commit,
-            rollback: rollback)
+        let result = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
+                effect: Self.recording(effect), commit: committing(commit, of: name),
+                rollback: compensation(rollback, of: name), limit: limit, formerName: formerly))
+        return try record(of: name).value(of: result, as: Value.self)
     }
 
     /// Performs a side effect that has no result, then commits a turn that runs exactly once.
     public mutating func step(
-        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
-        retryIf: (@Sendable (any Error) -> Bool)? = nil,
-        timeout: Duration? = .seconds(30), _ effect: @escaping @Sendable () async throws -> Void,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil, timeout: Duration? = .seconds(30),
+        rollbackOnFailure: Bool = false,
+        _ effect: @escaping @Sendable () async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
     ) async throws {
-        try await step(
-            name, formerly: formerly, limit: nil, retry: retry, retryIf: retryIf, timeout: timeout, effect,
-            commit: commit,
-            rollback: rollback)
+        _ = try await driver.step(
+            StepRequest(
+                name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
+                effect: Self.recording(effect), commit: committing(commit),
+                rollback: Self.compensation(rollback),
+                rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
+    }
+
+    /// Waits until a step could start at once, so that the actor need not hibernate between an earlier
+    /// operation and that step. Nothing is recorded.
+    package func reserve(_ limit: StepLimit?, forStep name: String, after earlier: String) async throws {
+        try await driver.reserve(limit, forStep: name, after: earlier, in: scope)
     }
 
     /// Changes the actor in one turn, exactly once, and records the result.

@@ -5,7 +5,7 @@ extension Workflow {
     @available(*, unavailable, message: "the result must be Codable")
     @discardableResult
     public mutating func step<Value>(
-        _ name: String, formerly: String? = nil, retry: RetryPolicy = .default,
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
         retryIf: (@Sendable (any Error) -> Bool)? = nil,
         timeout: Duration? = .seconds(30), ephemeral: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Value

@@ -110,28 +110,49 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// Sends a message, and waits for its reply without a time limit.
+    /// Sends a message, and waits for its reply without a time limit. The options are those of `send`.
     public func request<Body, Reply>(
-        _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
+        _ body: Body, to queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, delay: Duration = .zero,
+        priority: UInt8 = 0, deduplicationKey: String? = nil
     ) async throws -> Reply {
-        guard let reply = try await reply(body, queue, nil) else { throw ClientError.unexpectedReply }
+        let options = MessageOptions(
+            delayMillis: delay.wholeMilliseconds, priority: priority, deduplicationKey: deduplicationKey)
+        guard let reply = try await reply(body, queue, options, nil) else {
+            throw ClientError.unexpectedReply
+        }
         return reply
     }
 
     /// Sends a message, and returns its reply or `nil` after the timeout. The message stays in the queue.
     public func request<Body, Reply>(
-        _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
+        _ body: Body, to queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, delay: Duration = .zero,
+        priority: UInt8 = 0, deduplicationKey: String? = nil, within timeout: Duration
     ) async throws -> Reply? {
-        try await reply(body, queue, timeout)
+        let options = MessageOptions(
+            delayMillis: delay.wholeMilliseconds, priority: priority, deduplicationKey: deduplicationKey)
+        return try await reply(body, queue, options, timeout)
     }
 
+    /// The former spelling of `request(_:to:)`.
+    @available(*, deprecated, renamed: "request(_:to:)")
+    public func request<Body, Reply>(
+        _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
+    ) async throws -> Reply { try await request(body, to: queue) }
+
+    /// The former spelling of `request(_:to:within:)`.
+    @available(*, deprecated, renamed: "request(_:to:within:)")
+    public func request<Body, Reply>(
+        _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
+    ) async throws -> Reply? { try await request(body, to: queue, within: timeout) }
+
     private func reply<Body, Reply>(
-        _ body: Body, _ queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, _ timeout: Duration?
+        _ body: Body, _ queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, _ options: MessageOptions,
+        _ timeout: Duration?
     ) async throws -> Reply? {
         let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
         let payload = Payload(try PayloadCoding.encode(body))
         let answer = try await unwrapped { () async throws(ClientError) in
-            try await connection.request(address, name, payload, timeout: timeout)
+            try await connection.request(address, name, payload, options: options, within: timeout)
         }
         return try answer.map { try PayloadCoding.decode(Reply.self, from: $0.bytes) }
     }
@@ -199,7 +220,9 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
 
         /// A management command that the run received.
         public struct Command: Decodable, Sendable {
-            /// The time of the command, in RFC 3339 format.
+            /// The time of the command.
+            public var issuedAt: Timestamp { Timestamp(rawValue: Instant(at)?.micros ?? 0) }
+            /// The time of the command, in RFC 3339 format. Prefer ``issuedAt``.
             public var at: String
             /// The command's name.
             public var command: String
@@ -209,9 +232,13 @@ public struct ActorSnapshot<State: Decodable & Sendable>: Decodable, Sendable {
             public var outcome: String
         }
 
-        /// The run's status, such as `running`, `waiting` or `completed`.
+        /// The run's status.
+        public var runStatus: RunStatus { RunStatus(rawValue: status) }
+        /// The time at which the run entered its status.
+        public var statusChangedAt: Timestamp { Timestamp(rawValue: Instant(since)?.micros ?? 0) }
+        /// The name of the run's status. Prefer ``runStatus``.
         public var status: String
-        /// The time at which the run entered its status, in RFC 3339 format.
+        /// The time at which the run entered its status, in RFC 3339 format. Prefer ``statusChangedAt``.
         public var since: String
         /// A description of the run's current wait, if any.
         public var waitingFor: String?

@@ -36,7 +36,7 @@ extension ApusConnection {
     /// The message stays in its queue after a timeout. A `nil` timeout means no limit.
     public func request(
         _ actor: ActorAddress, _ queue: String, _ body: Payload, options: MessageOptions = MessageOptions(),
-        timeout: Duration? = nil
+        within timeout: Duration? = nil
     ) async throws(ClientError) -> Payload? {
         let operation = RequestFrame.Operation.request(
             queue: queue, body: body, timeoutMillis: timeout?.wholeMilliseconds, options: options)
@@ -48,6 +48,16 @@ extension ApusConnection {
         case .timedOut: return nil
         default: throw .unexpectedReply
         }
+    }
+
+    /// The former spelling of `request(_:_:_:options:within:)`.
+    @available(*, deprecated, renamed: "request(_:_:_:options:within:)")
+    @_disfavoredOverload
+    public func request(
+        _ actor: ActorAddress, _ queue: String, _ body: Payload, options: MessageOptions = MessageOptions(),
+        timeout: Duration? = nil
+    ) async throws(ClientError) -> Payload? {
+        try await request(actor, queue, body, options: options, within: timeout)
     }
 
     /// Creates the actor. Unless `ifAbsent` is set, an existing actor causes `actor.duplicate_key`.

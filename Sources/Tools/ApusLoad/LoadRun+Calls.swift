@@ -21,7 +21,7 @@ extension LoadRun {
             case .request(let counter, let amount):
                 let response = try await connection.request(
                     try address("counter", counter), "requests", Payload("{\"delta\":\(amount)}"),
-                    timeout: settings.timeout)
+                    within: settings.timeout)
                 guard let response else { return .unknown("no response within \(settings.timeout)") }
                 return .acknowledged(total: try response.integerValue("count"))
             case .keyed(let counter, let amount, let number):

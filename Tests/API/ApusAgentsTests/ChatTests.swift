@@ -80,14 +80,14 @@ struct ChatTests {
             let error = await #expect(throws: ActorError.self) { try await node.chat.prompt(prompt) }
             #expect(error?.code == code)
         }
-        #expect(try await node.chat.request("", from: \.prompts).error == "the prompt is empty")
+        #expect(try await node.chat.request("", to: \.prompts).error == "the prompt is empty")
     }
 
     @Test("The prompts queue replies with the answer, and text keeps every character")
     func promptsQueue() async throws {
         let node = try await TestNode(model: echo())
         let text = "a\u{0}'); DROP TABLE notes; -- \"\u{2028}👩‍👩‍👧\r\n"
-        #expect(try await node.chat.request(Prompt(text), from: \.prompts).text == "Re: \(text) end")
+        #expect(try await node.chat.request(Prompt(text), to: \.prompts).text == "Re: \(text) end")
     }
 
     @Test("Retries are finite, each attempt is counted, and the chat stays usable")

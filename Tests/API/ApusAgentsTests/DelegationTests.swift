@@ -74,7 +74,7 @@ struct DelegationTests {
         let lead = ScriptedModel(Self.ask + Self.ask, .text("Done."))
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
         let node = try await node(lead: lead, expert: expert, ChatOptions(budget: Budget(steps: 8)))
-        let answer = try await node.client.lead("m").request("Go", from: \.prompts)
+        let answer = try await node.client.lead("m").request("Go", to: \.prompts)
         // The lead's first model call leaves a budget of seven steps: three per expert, and one for the
         // reply.
         #expect(expert.requests.count == 6 && lead.requests.count == 2)
@@ -86,7 +86,7 @@ struct DelegationTests {
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
         let options = ChatOptions(totalBudget: Budget(tokens: 100))
         let node = try await node(lead: ScriptedModel(Self.ask, .text("Done.")), expert: expert, options)
-        let answer = try await node.client.lead("m").request("Go", from: \.prompts)
+        let answer = try await node.client.lead("m").request("Go", to: \.prompts)
         #expect(answer.status == .failed && answer.error?.contains("100 tokens") == true)
         // The expert's own budget would allow 20 calls.
         #expect((1..<19).contains(expert.requests.count))
@@ -108,7 +108,7 @@ struct DelegationTests {
         try await node.settle()
         #expect(try await node.client.expert("ann").transcript(nil).map(\.answer.status) == [.stopped])
         #expect(try await chat.usage().steps == 2)
-        #expect(try await chat.request("Hi", from: \.prompts).text == "Hello.")
+        #expect(try await chat.request("Hi", to: \.prompts).text == "Hello.")
     }
 
     private func awaitingApproval(of amount: Int) async throws -> (TestNode<Team>, Approval) {
@@ -164,7 +164,7 @@ struct DelegationTests {
         defer { withExtendedLifetime(chat) {} }
         for (steps, used) in [(2, 2), (Int.max, 20)] {
             let prompt = Prompt("Go", budget: Budget(steps: steps))
-            #expect(try await chat.client.expert("e").request(prompt, from: \.prompts).usage.steps == used)
+            #expect(try await chat.client.expert("e").request(prompt, to: \.prompts).usage.steps == used)
         }
         await #expect(throws: ActorError.self) {
             try await chat.client.expert("e").prompt(Prompt("Go", budget: Budget(tokens: -1)))

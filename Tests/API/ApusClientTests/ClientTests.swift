@@ -62,7 +62,7 @@ func withClient(
             #expect(try await client.call(counter("a"), "increment", Payload("4")).text == "4")
             #expect(try await client.send(counter("a"), "requests", Payload("{}")) > 0)
             #expect(try await client.request(counter("a"), "requests", Payload("\"now\""))?.text == "\"now\"")
-            #expect(try await client.request(counter("a"), "requests", Payload("1"), timeout: .zero) == nil)
+            #expect(try await client.request(counter("a"), "requests", Payload("1"), within: .zero) == nil)
             #expect(try await client.describe(counter("a")).text == #"{"state":{"count":4}}"#)
             #expect(try await client.history(counter("a")).text == #"{"entries":[]}"#)
             try await client.destroy(counter("a"))

@@ -95,7 +95,7 @@ struct Lounge: DurableActor {
     ) throws {
         turn.state.log.append("-\(connection.user) \(reason.name) \(connection.state.said)")
         if connection.tags == ["throws"] { throw ActorError("failed", "on purpose") }
-        turn.send("\(connection.user) \(reason.name)", to: \.departures, of: \Lounges.porter, key: "porter")
+        turn.send("\(connection.user) \(reason.name)", to: \.departures, of: \Lounges.porter, "porter")
     }
 }
 

@@ -21,7 +21,7 @@ private struct Job: DurableActor {
 
     func onDestroy(_ turn: inout Turn<Self>) throws {
         if turn.state.refusesDestruction { throw ActorError("busy", "not now") }
-        turn.send(turn.key.parts[0], to: \.names, of: \Office.archive, key: "all")
+        turn.send(turn.key.parts[0], to: \.names, of: \Office.archive, "all")
     }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
@@ -57,7 +57,7 @@ private struct Booth: DurableActor {
     }
 
     func onDestroy(_ turn: inout Turn<Self>) {
-        turn.send("booth", to: \.names, of: \Office.archive, key: "all")
+        turn.send("booth", to: \.names, of: \Office.archive, "all")
     }
 }
 

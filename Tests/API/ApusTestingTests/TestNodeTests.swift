@@ -80,7 +80,7 @@ struct TestNodeTests {
         let mail = Mail()
         let node = try await TestNode(Shop(mail))
         try await node.client.drip("a").create()
-        async let answer = node.client.order("o-1").request(.init(approved: true), from: \.approval)
+        async let answer = node.client.order("o-1").request(.init(approved: true), to: \.approval)
         #expect(try await answer == "shipped")
         try await node.advance(by: .days(10))
         #expect(try await node.client.drip("a").sent() == 3)
@@ -159,7 +159,7 @@ struct TestClusterTests {
         var random = SplitMix64(seed: seed)
         let names = ["a", "b", "c"]
         for name in names { try await cluster.client.drip(name).create() }
-        async let answer = cluster.client.order("o-1").request(.init(approved: true), from: \.approval)
+        async let answer = cluster.client.order("o-1").request(.init(approved: true), to: \.approval)
         for _ in 0..<5 {
             let node = Int.random(in: 0..<3, using: &random)
             cluster.kill(node)

@@ -133,7 +133,7 @@ struct NodeTests {
     func messagesAndEvents() async throws {
         let node = try await TestNode()
         let client = try node.client()
-        #expect(try await client.counter("a").request(5, from: \.changes) == 5)
+        #expect(try await client.counter("a").request(5, to: \.changes) == 5)
         let events = client.counter("a").events(\.changed)
         var iterator = events.makeAsyncIterator()
         // The subscription starts asynchronously, so keep making changes until an event arrives.
@@ -185,7 +185,7 @@ struct NodeTests {
         try await node.start()
         client = try node.client()
         #expect(try await client.counter("a").count() == 7)
-        #expect(try await client.counter("a").request(1, from: \.changes) == 8)
+        #expect(try await client.counter("a").request(1, to: \.changes) == 8)
         while try await client.reminder("r").snapshot().run?.status != "completed" { await Task.yield() }
         #expect(try await client.reminder("r").snapshot().state.isReminded)
         await client.close()

@@ -57,7 +57,7 @@ private struct Desk: DurableActor {
     struct Queues: Declarations { let jobs = Queue<String>() }
     struct Actions: Declarations {
         let forward = Action<String, NoOutput> { turn, job in
-            turn.send(job, to: \.jobs, of: \Store.desk, key: "back")
+            turn.send(job, to: \.jobs, of: \Store.desk, "back")
         }
         let reject = Action<String, NoOutput> { _, text in throw ActorError("declined", text) }
         let relay = AsyncAction<String, NoOutput> { context, job in

@@ -28,7 +28,7 @@ struct Account: DurableActor {
         }
         let transfer = Action<Transfer, NoOutput> { (turn, transfer) -> Void in
             _ = try turn.withdraw(transfer.amount)
-            turn.send(transfer.amount, to: \.deposits, of: \Banking.account, key: transfer.to)
+            turn.send(transfer.amount, to: \.deposits, of: \Banking.account, transfer.to)
         }
     }
 

@@ -159,10 +159,10 @@ struct DeliveryTests {
                 if isStep {
                     try await workflow.step("step") {
                     } commit: { turn in
-                        turn.send(1, to: \.many, of: \Lab.lab, key: "e")
+                        turn.send(1, to: \.many, of: \Lab.lab, "e")
                     }
                 } else {
-                    try await workflow.turn("turn") { $0.send(2, to: \.many, of: \Lab.lab, key: "e") }
+                    try await workflow.turn("turn") { $0.send(2, to: \.many, of: \Lab.lab, "e") }
                 }
             }
         }
@@ -193,7 +193,7 @@ struct DeliveryTests {
             } rollback: {
             }
             for name in ["first", "second"] {
-                try await workflow.turn(name) { $0.send(1, to: \.many, of: \Lab.lab, key: "e") }
+                try await workflow.turn(name) { $0.send(1, to: \.many, of: \Lab.lab, "e") }
             }
         }
         try await startWithFullOutbox(node)
@@ -216,7 +216,7 @@ struct DeliveryTests {
                         turn.schedule(after: .seconds(10 * number)) { $0.spread(1) }
                     } else {
                         turn.state.count += 1
-                        turn.send(1, to: \.many, of: \Lab.lab, key: "e")
+                        turn.send(1, to: \.many, of: \Lab.lab, "e")
                     }
                 }
                 if !bySchedule { try await workflow.sleep("pause \(number)", for: .seconds(10)) }

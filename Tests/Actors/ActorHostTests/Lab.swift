@@ -92,14 +92,14 @@ struct LabActor: DurableActor {
         }
         let spread = Action<Int, NoOutput> { (turn, amount) -> Void in
             turn.state.count += amount
-            for number in 0..<amount { turn.send(number, to: \.many, of: \Lab.lab, key: "e") }
+            for number in 0..<amount { turn.send(number, to: \.many, of: \Lab.lab, "e") }
         }
         let tell = Action<Int, NoOutput> { (turn, number) -> Void in
-            turn.send(number, to: \.numbers, of: \Lab.lab, key: "e")
+            turn.send(number, to: \.numbers, of: \Lab.lab, "e")
             if number == 13 { throw ActorError("unlucky", "not 13") }
         }
         let farewell = Action<Int, NoOutput> { (turn, number) -> Void in
-            turn.send(number, to: \.numbers, of: \Lab.lab, key: "e")
+            turn.send(number, to: \.numbers, of: \Lab.lab, "e")
             turn.destroy()
         }
         /// Runs two turns, with a call to another actor between them.

@@ -101,9 +101,9 @@ struct MessageTests {
             for number in 0..<3 {
                 try await workflow.send("send \(number)", number, to: \.numbers, of: \Lab.lab, "e")
                 try await workflow.turn("turn \(number)") { turn in
-                    turn.send(10 + number, to: \.numbers, of: \Lab.lab, key: "e")
-                    turn.send(20 + number, to: \.numbers, of: \Lab.lab, key: "e")
-                    turn.send(30 + number, to: \.numbers, of: \Lab.lab, key: "c")
+                    turn.send(10 + number, to: \.numbers, of: \Lab.lab, "e")
+                    turn.send(20 + number, to: \.numbers, of: \Lab.lab, "e")
+                    turn.send(30 + number, to: \.numbers, of: \Lab.lab, "c")
                 }
             }
         }
@@ -168,9 +168,9 @@ struct MessageTests {
     func options() async throws {
         let script = Self.script { workflow in
             try await workflow.turn("send") { turn in
-                turn.send(1, to: \.numbers, of: \Lab.lab, key: "e", delay: .seconds(50))
-                turn.send(2, to: \.numbers, of: \Lab.lab, key: "e", deduplicationKey: "k")
-                turn.send(3, to: \.numbers, of: \Lab.lab, key: "e", deduplicationKey: "k")
+                turn.send(1, to: \.numbers, of: \Lab.lab, "e", delay: .seconds(50))
+                turn.send(2, to: \.numbers, of: \Lab.lab, "e", deduplicationKey: "k")
+                turn.send(3, to: \.numbers, of: \Lab.lab, "e", deduplicationKey: "k")
             }
             try await workflow.send("last", 4, to: \.numbers, of: \Lab.lab, "e", deduplicationKey: "k")
         }
@@ -188,7 +188,7 @@ struct MessageTests {
         let script: LabActor.Script = { workflow, _ in
             guard workflow.key.parts != ["a"] else {
                 return try await workflow.turn("send") { turn in
-                    for number in 0..<12 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, key: "e") }
+                    for number in 0..<12 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, "e") }
                 }
             }
             _ = try await workflow.next("start", from: \.numbers)
@@ -218,8 +218,8 @@ struct MessageTests {
             switch workflow.key.parts {
             case ["a"]:
                 try await workflow.turn("send") { turn in
-                    for number in 0..<7 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, key: "e") }
-                    for number in 0..<7 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, key: "c") }
+                    for number in 0..<7 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, "e") }
+                    for number in 0..<7 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, "c") }
                 }
             case ["e"]: break
             default: _ = try await workflow.next("never", from: \.asks)
@@ -315,7 +315,7 @@ struct MessageTests {
         let script: LabActor.Script = { workflow, _ in
             guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
             try await workflow.turn("send") { turn in
-                for number in 0..<8 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, key: "e") }
+                for number in 0..<8 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, "e") }
             }
         }
         try await live(script) { node in

@@ -46,7 +46,7 @@ public struct VerifyAccount: DurableActor {
             }
             turn.send(
                 Entry(transfer: order.transfer, amount: order.amount), to: \.deposits,
-                of: \AnnouncedRegistry.verifyAccount, key: turn.key.parts[0], String(order.to))
+                of: \AnnouncedRegistry.verifyAccount, turn.key.parts[0], String(order.to))
             return true
         }
         public let ledger = Query<Ledger> { view in

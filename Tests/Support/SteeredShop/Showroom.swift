@@ -46,7 +46,7 @@ struct CustomerOrder: DurableActor {
         try await workflow.start("start-shipment", \Showroom.shipment, id, input: 2, endOfParent: .cancels)
         let result = try await workflow.awaitRun("shipment", \Showroom.shipment, id)
         try await workflow.turn("confirm") { turn in
-            turn.send(id, to: \.outgoing, of: \Showroom.mailer, key: "receipts")
+            turn.send(id, to: \.outgoing, of: \Showroom.mailer, "receipts")
         }
         return result
     }

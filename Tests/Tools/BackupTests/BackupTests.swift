@@ -24,7 +24,7 @@ private struct Account: DurableActor {
         let balance = Query<Int> { $0.state.balance }
         let pay = Action<Payment, NoOutput> { turn, payment in
             turn.state.balance -= payment.amount
-            turn.send(payment.amount, to: \.deposits, of: \Bank.account, key: payment.to)
+            turn.send(payment.amount, to: \.deposits, of: \Bank.account, payment.to)
         }
     }
 

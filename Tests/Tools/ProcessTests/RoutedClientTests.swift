@@ -64,7 +64,7 @@ extension ProcessTests {
             // The delay ensures that the message is received only after the owner is killed.
             async let response = client.request(
                 waiter, "requests", Payload(#"{"delta":5}"#), options: MessageOptions(delayMillis: 2_000),
-                timeout: .seconds(60))
+                within: .seconds(60))
             try await waitForMessage(of: waiter, client)
             try await fixture.kill(try await owner(of: waiter, fixture))
             let reply = try await response

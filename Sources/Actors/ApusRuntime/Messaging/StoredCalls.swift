@@ -129,9 +129,9 @@ final class StoredCalls {
                 shard.logger.error("cannot read \(message.target): \(error)")
                 return end(message, place, .failure(.hostFailure(error)))
             }
-        } else if let queue = OutgoingCall.queue(requestedBy: action) {
+        } else if let (queue, options) = OutgoingCall.request(in: action) {
             operation = .request(
-                queue: queue, body: Payload(input), timeoutMillis: nil, options: MessageOptions())
+                queue: queue, body: Payload(input), timeoutMillis: nil, options: options)
         }
         if let kind = shard.kinds[message.target.kind.name] {
             if waitsForCode(message, place, kind) { return }

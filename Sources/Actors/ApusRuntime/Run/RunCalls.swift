@@ -50,8 +50,11 @@ struct RunCalls {
             let deadline = within.map { deadline ?? (run.now + $0).rawValue }
             awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
         default:
-            if run.host.formatVersion < .v3, OutgoingCall.queue(requestedBy: outgoing.action) != nil {
-                let error = ActorError.upgradePending("a request to another actor's queue", needs: .v3)
+            if let options = OutgoingCall.request(in: outgoing.action)?.options,
+                case let needed = options == MessageOptions() ? FormatVersion.v3 : .v4,
+                run.host.formatVersion < needed
+            {
+                let error = ActorError.upgradePending("a request to another actor's queue", needs: needed)
                 throw run.stall(error.stallReason, cause: error)
             }
             let content = ActorMessage.Content.call(action: outgoing.action, input: outgoing.input)

@@ -107,19 +107,28 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         return { try await reader.next() }
     }
 
-    @concurrent func call(_ outgoing: OutgoingCall) async throws -> [UInt8] {
+    @concurrent func call(_ outgoing: OutgoingCall, within timeout: Duration?) async throws -> [UInt8]? {
         let reply: ActorReply = try await onShard { [actor, action] call in
             guard !actor.lifecycle.isLost, !action.isOver else { return call.lose() }
             // A stream has no deadline, so each of its calls gets the full timeout.
             let limit = action.stream == nil ? action.deadline : actor.now + actor.kind.options.actionTimeout
-            let (now, deadline) = (actor.now.rawValue, limit.rawValue)
+            let end = timeout.map { actor.now + $0 } ?? limit
+            let (now, deadline) = (actor.now.rawValue, min(end, limit).rawValue)
             var request = ActorRequest(
                 target: outgoing.target, operation: .action(outgoing.action, input: Payload(outgoing.input)),
                 timeLeftMillis: deadline > now ? (deadline - now) / 1_000 : 0)
             request.actorTrace = action.trace
             let executor = actor.shard.executor
-            actor.shard.ask(request) { result in executor.perform { call.resume(result.mapError { $0 }) } }
+            actor.shard.ask(request) { result in
+                executor.perform {
+                    if end < limit, case .failure(let error) = result, error.is(.deadlineExceeded) {
+                        return call.resume(.success(.timedOut))
+                    }
+                    call.resume(result.mapError { $0 })
+                }
+            }
         }
+        if case .timedOut = reply { return nil }
         guard case .output(let output) = reply else { throw ActorError.internalError }
         return output.bytes
     }

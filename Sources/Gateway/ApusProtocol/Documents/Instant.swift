@@ -3,7 +3,7 @@ package struct Instant: Hashable, Comparable, Sendable, Codable {
     package static let zero: Instant = Instant(micros: 0)
 
     /// Microseconds since 1970.
-    private let micros: UInt64
+    package let micros: UInt64
     package var seconds: Double { Double(micros) / 1e6 }
     package var text: String? { DateText.text(millis: Int(micros / 1_000), alwaysWithMillis: true) }
 

@@ -80,6 +80,6 @@ struct ActionLimits: Feature {
     }
 
     private static func send(_ count: Int, bytes: Int, _ turn: inout Turn<Subject>) {
-        for _ in 0..<count { turn.send(filler(bytes), to: \.texts, of: \Program.subject, key: "sink") }
+        for _ in 0..<count { turn.send(filler(bytes), to: \.texts, of: \Program.subject, "sink") }
     }
 }

@@ -142,7 +142,7 @@ struct Queues: Feature {
 
     static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         guard case .sendFromActor(let id, let key) = operation else { return }
-        turn.send(try Call(Self.self, .send(id)), to: \.jobs, of: \Program.subject, key: key)
+        turn.send(try Call(Self.self, .send(id)), to: \.jobs, of: \Program.subject, key)
     }
 
     static func run(

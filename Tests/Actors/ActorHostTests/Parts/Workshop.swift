@@ -43,7 +43,7 @@ struct Workshop: DurableActor {
             turn.send(1, to: \.jobs)
             turn.broadcast(\.finished, 1)
             turn.schedule(after: .seconds(60)) { $0.add(1) }
-            turn.send(1, to: \.jobs, of: \Workshops.workshop, key: "b")
+            turn.send(1, to: \.jobs, of: \Workshops.workshop, "b")
         }
         let tools = Query<Int> { try $0.db.query(Int.self, "SELECT count(*) FROM tools")[0] }
     }

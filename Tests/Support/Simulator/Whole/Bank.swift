@@ -61,7 +61,7 @@ struct Account: DurableActor {
             guard turn.state.balance >= transfer.amount else { return false }
             turn.state.balance -= transfer.amount
             turn.state.sent += 1
-            turn.send(transfer.amount, to: \.deposits, of: \Bank.account, key: transfer.to)
+            turn.send(transfer.amount, to: \.deposits, of: \Bank.account, transfer.to)
             return true
         }
     }
