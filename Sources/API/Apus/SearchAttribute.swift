@@ -17,7 +17,9 @@ public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, Declared
     let type: AttributeType
     let isList: Bool
     let version: Int
-    let values: @Sendable (Definition.State) -> [AttributeValue]
+    let isClamped: Bool
+    /// Returns nil for a value that cannot be indexed, such as NaN, which must not count as no value.
+    let values: @Sendable (Definition.State) -> [AttributeValue]?
 
     /// Declares an attribute with one value. An actor for which the closure returns `nil` has no value.
     /// - Parameters:
@@ -29,7 +31,11 @@ public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, Declared
     ) {
         let encoding = Value.searchEncoding
         (explicitName, type, isList, self.version) = (name, encoding.type, false, version)
-        values = { value($0).flatMap(encoding.content).map { [AttributeValue($0)] } ?? [] }
+        isClamped = encoding.isClamped
+        values = { state in
+            guard let value = value(state) else { return [] }
+            return encoding.content(value).map { [AttributeValue($0)] }
+        }
     }
 
     /// Declares an attribute with several values, such as tags. A filter matches if any value matches.
@@ -38,7 +44,12 @@ public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, Declared
     ) where Values.Element: SearchValue {
         let encoding = Values.Element.searchEncoding
         (explicitName, type, isList, self.version) = (name, encoding.type, true, version)
-        values = { Set(list($0).compactMap(encoding.content).map { AttributeValue($0) }).sorted() }
+        isClamped = encoding.isClamped
+        values = { state in
+            let all = list(state).map(encoding.content)
+            let values = Set(all.compactMap { $0.map { AttributeValue($0) } })
+            return values.isEmpty && !all.isEmpty ? nil : values.sorted()
+        }
     }
 
     /// Declares an attribute that indexes the raw value of an enumeration.
@@ -60,14 +71,19 @@ struct AttributeTable<Definition: DurableActor>: Sendable {
             (member.declared as? ActorSearchAttribute<Definition>).map { (member.name, $0) }
         }.sorted { $0.name < $1.name }
         schema = AttributeSchema(
-            members.map { .init(name: $0, type: $1.type, isList: $1.isList, version: $1.version) })
+            members.map {
+                .init(
+                    name: $0, type: $1.type, isList: $1.isList, version: $1.version, isClamped: $1.isClamped)
+            })
     }
 
     /// The encoded `AttributeRecord` of a state; nil if the kind has no attributes. Runs user code.
     func record(of state: Definition.State) -> [UInt8]? {
         guard !members.isEmpty else { return nil }
-        let attributes = members.map {
-            AttributeRecord.Attribute(name: $0, isList: $1.isList, values: $1.values(state))
+        let attributes = members.compactMap { name, attribute in
+            attribute.values(state).map {
+                AttributeRecord.Attribute(name: name, isList: attribute.isList, values: $0)
+            }
         }
         return AttributeRecord(signature: schema.signature, attributes: attributes).encoded()
     }

@@ -18,6 +18,7 @@ public protocol SearchValue: Sendable {
 /// The way in which a ``SearchValue`` is indexed.
 public struct SearchEncoding<Value>: Sendable {
     package let type: AttributeType
+    var isClamped: Bool = false
     /// Converts a value to its indexed form. Returns nil if the value cannot be ordered, such as NaN.
     package let content: @Sendable (Value) -> AttributeValue.Content?
 }
@@ -25,7 +26,9 @@ public struct SearchEncoding<Value>: Sendable {
 extension SearchValue where Self: BinaryInteger {
     /// Indexes the value as an integer, clamped to the range of `Int64`.
     public static var searchEncoding: SearchEncoding<Self> {
-        SearchEncoding(type: .integer) { .integer(Int64(clamping: $0)) }
+        SearchEncoding(type: .integer, isClamped: Self(exactly: UInt64.max) != nil) {
+            .integer(Int64(clamping: $0))
+        }
     }
 }
 

@@ -136,6 +136,7 @@ extension AttributeCondition {
     /// Creates a condition that compares an attribute with a value.
     public init<Value: SearchValue>(_ name: String, _ comparison: Comparison, _ value: Value) {
         // The node rejects a value that cannot be indexed, such as NaN.
-        self.init(name: name, comparison, text: Value.searchEncoding.content(value)?.text ?? "\(value)")
+        let content = value is any BinaryInteger ? nil : Value.searchEncoding.content(value)
+        self.init(name: name, comparison, text: content?.text ?? "\(value)")
     }
 }

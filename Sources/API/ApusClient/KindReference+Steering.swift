@@ -53,6 +53,7 @@ extension KindReference {
         _ command: Steering.Command, where filter: ActorFilter, by person: String = "",
         progress: (ActorKey, Result<SteeringOutcome, ActorError>) -> Void = { _, _ in }
     ) async throws -> SteeringReport {
+        try filter.validateForCommand()
         let steering = Steering(command, by: person)
         let statuses =
             filter.statuses.isEmpty ? steering.usualStatuses : try filter.statuses.map(ActorFilter.status)

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusGateway
 import ApusRuntime
 import ApusServer
@@ -34,6 +35,9 @@ public enum ApusNode {
             var arguments = arguments ?? Array(CommandLine.arguments.dropFirst())
             if arguments.first == "serve" { arguments.removeFirst() }
             command = try ServeCommand.parse(arguments)
+            if let problem = try RepeatedOption.problem(in: arguments, help: ServeCommand._dumpHelp()) {
+                throw ValidationError(problem)
+            }
         } catch { ServeCommand.exit(withError: error) }
         do {
             if let file = command.verify { exit(try await verify(registry, file) ? 0 : 1) }

@@ -222,6 +222,7 @@ package enum HTTPRoute: Hashable, Sendable {
         guard search.sort == ActorSort(), search.filter.fields.isEmpty else {
             throw Refusal(error: .badRequest("a bulk command does not accept sort or fields"))
         }
+        do { try search.filter.validateForCommand() } catch { throw Refusal(error: error) }
         guard search.filter.isSelective else {
             throw Refusal(error: .badRequest("select the actors with a filter such as kind= or status="))
         }

@@ -72,11 +72,11 @@ public struct ActorFilter: Hashable, Sendable {
     public var kinds: Set<String> = []
     /// The start of the key in its path form, such as `org-1/`.
     public var keyPrefix: String?
-    /// The name of the run's current or failed operation. An empty name selects runs that have none.
+    /// The name of the run's current or failed operation.
     public var step: String?
     /// Text that the type or the message of the run's error contains, in any letter case.
     public var error: String?
-    /// The exact type of the run's error. An empty type selects runs without an error.
+    /// The exact type of the run's error.
     public var errorType: String?
     /// Whether the run has an error: it failed, retries a step, has a failed branch, or is stalled or parked.
     public var isFailing: Bool?
@@ -88,6 +88,8 @@ public struct ActorFilter: Hashable, Sendable {
     public var parent: String?
     /// Conditions on search attributes.
     public var attributes: [AttributeCondition] = []
+    /// The properties that an actor must lack: `step`, `errorType` or `attr.NAME`.
+    public var missing: Set<String> = []
     /// Free text that matches a key prefix, an attribute value, the step name or part of the error.
     public var text: String?
 
@@ -108,6 +110,18 @@ public struct ActorFilter: Hashable, Sendable {
         self.init(statuses: statuses, fields: [])
         (self.keyPrefix, self.step, self.error, self.attributes) = (keyPrefix, step, error, attributes)
         olderSeconds = older.map { UInt64(clamping: $0.components.seconds) }
+    }
+
+    package var missingAttributes: [String] {
+        missing.filter { $0.hasPrefix("attr.") }.map { String($0.dropFirst(5)) }.sorted()
+    }
+
+    /// Rejects empty attribute values, which only lists and counts accept as a short form of `missing`.
+    package func validateForCommand() throws(ActorError) {
+        guard let name = attributes.first(where: \.text.isEmpty)?.name else { return }
+        throw .validation(
+            "attribute \"\(name)\" needs a value; to select actors without one, use missing=attr.\(name)",
+            field: "attr.\(name)")
     }
 
     /// Whether the filter is specific enough for a bulk command. Time conditions alone are not, because they

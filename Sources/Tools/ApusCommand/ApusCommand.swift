@@ -5,5 +5,5 @@ import ArgumentParser
 /// case-insensitive file systems.
 @main
 enum ApusCommand {
-    static func main() async { await OperatorCommand.main() }
+    static func main() async { await OperatorCommand.runProgram() }
 }

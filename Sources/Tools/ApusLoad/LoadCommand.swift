@@ -6,6 +6,8 @@ import Foundation
 /// The `apus-load` command.
 @main
 package struct LoadCommand: AsyncParsableCommand {
+    package static func main() async { await runProgram() }
+
     package static let configuration = CommandConfiguration(
         commandName: "apus-load",
         abstract: "Generate load and verify that every acknowledged operation took effect exactly once.",

@@ -22,7 +22,7 @@ extension FuzzTarget {
     }
 
     private static let queries = [
-        "kind=a,b&status=failed&prefix=a%2Fb&step=&failing=true&older=2m&createdAfter=2026-07-01+09:00+02:00",
+        "kind=a,b&status=failed&prefix=a%2Fb&missing=step&older=2m&createdAfter=2026-07-01+09:00+02:00",
         "attr.n.gte=1&attr.n=&q=x&parent=k/a&sort=-attr.n&after=0aff~k/a&limit=7&fields=run",
     ]
 

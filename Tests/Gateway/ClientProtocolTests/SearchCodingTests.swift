@@ -65,9 +65,9 @@ import Testing
     @Test("A search round-trips through its query string")
     func aSearchSurvivesItsQueryString() throws {
         let query = """
-            kind=a,b&status=Failed&prefix=50%25+off&step=&error=a%2Bb%26c&errorType=E&failing=TRUE&older=2m\
+            kind=a,b&status=Failed&prefix=50%25+off&step=a&error=a%2Bb%26c&errorType=E&failing=TRUE&older=2m\
             &newer=1d&createdAfter=2026-07-01&createdBefore=1h&parent=k/a%2520b&q=+x+&attr.n.gte=%C3%A9\
-            &attr.n=&sort=-attr.n&after=0aff~k/a+b&limit=7&fields=run,state
+            &attr.n=&missing=step,attr.m&sort=-attr.n&after=0aff~k/a+b&limit=7&fields=run,state
             """
         let search = try ActorSearch(query: query[...])
         #expect(

@@ -48,7 +48,8 @@ struct CommandLineTests {
             ["actors", "list", "--status", "failed", "--status", "rollingback"],
             ["actors", "park", "order", "o-1", "--reason", "a flood", "--by", "mara"],
             ["actors", "park", "--kind", "order"], ["actors", "release", "--status", "parked", "--json"],
-            ["runs", "recover", "order", "o-1"], ["runs", "recover", "--kind", "order", "--status", "Failed"],
+            ["runs", "recover", "order", "o-1"],
+            ["runs", "recover", "--kind", "order", "--status", "Failed"],
             ["runs", "pause", "--kind", "order", "--reason", "prices"], ["runs", "resume", "order", "o-1"],
             ["runs", "recover", "--kind", "order", "--older", "1h"],
             ["runs", "recover", "--where", "customer=c-1", "--step", "charge", "--error", "timed out"],
@@ -70,12 +71,13 @@ struct CommandLineTests {
             ["cluster", "join", "http://a:1", "--token-file", "-"],
             ["cluster", "token"], ["cluster", "token", "--uses", "2", "--hours", "1", "--file", "t"],
             ["cluster", "token", "list"], ["cluster", "token", "revoke", "00ff"],
+            ["actors", "delete", "--kind", "a", "--kind", "b", "--missing", "attr.a", "--where", "b=<c>"],
             ["cluster", "partitions", "--troubled", "--on", "3"],
             ["cluster", "promote", "--down", "2"], ["cluster", "promote", "7", "2"],
             ["cluster", "promote", "7", "2", "--accept-data-loss"], ["cluster", "move", "7", "2", "3"],
         ])
     func documentedArgumentsAreParsed(_ arguments: [String]) throws {
-        _ = try OperatorCommand.parseAsRoot(arguments)
+        _ = try OperatorCommand.parseStrictly(arguments)
     }
 
     @Test(
@@ -89,6 +91,12 @@ struct CommandLineTests {
             ["actors", "park"], ["actors", "release", "order"], ["actors", "park", "no/kind", "x"],
             ["runs", "recover", "order", "o-1", "--status", "failed"],
             ["runs", "recover", "order", "o-1", "--older", "1h"], ["runs", "cancel", "--older", "1h"],
+            ["actors", "delete", "--error-type", ""], ["actors", "delete", "--step", ""],
+            ["actors", "delete", "--where", "a="], ["runs", "cancel", "--where", "a="],
+            ["actors", "list", "--where", "a^="],
+            ["actors", "list", "--where", "a<>b"], ["actors", "list", "--missing", "region"],
+            ["actors", "delete", "--prefix", "a", "--prefix=b"],
+            ["limits", "--node", "a:1", "--node", "b:1"],
             ["runs", "cancel", "--prefix", ""], ["actors", "list", "--where", "total"],
             ["actors", "list", "--where", "total!=1"], ["actors", "count", "--group", "colour"],
             ["runs", "recover", "--kind", "a", "--older", "1"],
@@ -110,7 +118,7 @@ struct CommandLineTests {
         ])
     func invalidArgumentsExitWith64(_ arguments: [String]) {
         do {
-            _ = try OperatorCommand.parseAsRoot(arguments)
+            _ = try OperatorCommand.parseStrictly(arguments)
             Issue.record("\(arguments) was understood")
         } catch {
             #expect(OperatorCommand.exitCode(for: error) == .validationFailure)

@@ -193,6 +193,9 @@ function parameters({ attributes = {}, ...others }) {
  * @returns {string[][]}
  */
 function texts(name, value) {
+  if (value === null && /^(step|errorType|attr\..*\.eq)$/.test(name)) {
+    return [["missing", name.replace(/\.eq$/, "")]]
+  }
   const values = [value].flat()
   if (values.length === 0 || values.includes(undefined)) {
     throw new TypeError(`the filter ${name} has no value; omit the member to match all actors`)

@@ -22,7 +22,9 @@ export function filterOf(query) {
   }
   if (!query.status) for (const status of groups[query.group]?.statuses ?? []) filter.append("status", status)
   if (query.failing) filter.set("failing", "true")
-  for (const name of query.none?.split(",") ?? []) if (Object.hasOwn(labels, name)) filter.set(name, "")
+  for (const name of query.none?.split(",") ?? []) {
+    if (Object.hasOwn(labels, name)) filter.append("missing", name)
+  }
   filter.sort()
   return filter
 }
@@ -62,6 +64,7 @@ export function chipsOf(query) {
  */
 export function typedCondition(text, attributes) {
   const [, typed = "", operator, quoted] = text.trim().match(/^([\w-]+)\s*(>=|<=|[=:<>])\s*(.+)$/s) ?? []
+  if (/^[\w-]+\s*(?:[<>]=?[<>!~^]|[<>]=(?:=|$))/.test(text.trim())) return undefined
   const value = quoted?.replace(/^["“](.*)["”]$/s, "$1")
   const find = names => names.find(name => name.toLowerCase() === typed.toLowerCase())
   const suffix = { ">": ".gt", ">=": ".gte", "<": ".lt", "<=": ".lte" }[operator] ?? ""

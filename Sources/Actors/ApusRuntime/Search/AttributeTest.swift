@@ -20,7 +20,12 @@ struct AttributeTest {
         _ conditions: [AttributeCondition], _ attribute: AttributeSchema.Attribute, of kind: String
     ) throws(ActorError) -> [AttributeTest] {
         func value(_ condition: AttributeCondition) throws(ActorError) -> AttributeValue {
-            if let value = attribute.type.value(of: condition.text) { return value }
+            if let value = attribute.type.value(of: condition.text) {
+                if condition.comparison == .prefix || attribute.isExact(value) { return value }
+                throw .validation(
+                    "attribute \"\(attribute.name)\" of \(kind) indexes only values below \(Int64.max) exactly",
+                    field: "attr.\(attribute.name)")
+            }
             throw .validation(
                 """
                 attribute "\(attribute.name)" of \(kind) has type \(attribute.type.name), but the filter has \
@@ -76,6 +81,15 @@ struct AttributeTest {
 }
 
 extension AttributeSchema.Attribute {
+    /// Whether no other value of the attribute is indexed as this one.
+    func isExact(_ value: AttributeValue) -> Bool {
+        switch value.content {
+        case .string(let text): text.utf8.count <= AttributeValue.exactBytesMax
+        case .integer(let number): !isClamped || number < .max
+        case .number, .boolean, .date: true
+        }
+    }
+
     /// The terms of all values. Until a backfill ends, the index may also have values of an earlier type.
     func range(of kind: String) -> IndexRange {
         let tag = (type == .uuid ? .string : type).rawValue

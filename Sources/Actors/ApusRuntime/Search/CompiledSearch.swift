@@ -58,7 +58,7 @@ struct CompiledSearch {
 extension ActorSearch {
     /// The attributes by which the search filters, sorts or groups.
     var attributeNames: [String] {
-        var names = filter.attributes.map(\.name)
+        var names = filter.attributes.map(\.name) + filter.missingAttributes
         if case .attribute(let name) = sort.field { names.append(name) }
         for case .attribute(let name) in groupings ?? [] { names.append(name) }
         return names

@@ -11,6 +11,8 @@ struct KindFilter {
     private let filter: ActorFilter
     private let keyPatterns: [KeyPattern]
     private let tests: [AttributeTest]
+    /// The attributes that the search uses. An actor does not match until all of them are indexed.
+    private let needed: [String]
     /// The range of matching status change times, including `from` and excluding `to`.
     private let since: (from: UInt64, to: UInt64)
     private let created: (from: UInt64, to: UInt64)
@@ -28,7 +30,12 @@ struct KindFilter {
             tests += try AttributeTest.compile(
                 filter.attributes.filter { $0.name == name }, attribute, of: kind)
         }
-        self.tests = tests
+        for name in filter.missingAttributes {
+            guard let attribute = schema[name] else { return nil }
+            tests += try AttributeTest.compile(
+                [AttributeCondition(name: name, text: "")], attribute, of: kind)
+        }
+        (self.tests, needed) = (tests, search.attributeNames.filter { schema[$0] != nil })
         func ago(_ seconds: UInt64) -> UInt64 { now - min(now / 1_000_000, seconds) * 1_000_000 }
         // An age of zero also matches on a node whose clock is ahead.
         since = (
@@ -59,13 +66,17 @@ struct KindFilter {
             keyPrefix.isEmpty || entry.address.key.hasPrefix(keyPrefix),
             keyPatterns.isEmpty || keyPatterns.contains(where: { $0.matches(entry.address.key) })
         else { return false }
-        return tests.allSatisfy { $0.matches(entry.attributes) } && text?.matches(entry) != false
+        let record = entry.attributes.flatMap { schema.isSource(of: $0) ? $0 : nil }
+        return needed.allSatisfy { record?.contains($0) == true } && tests.allSatisfy { $0.matches(record) }
+            && text?.matches(entry, record) != false
     }
 
     private func matches(_ run: RunFacts) -> Bool {
         func isMet(_ wanted: String?, by text: String?) -> Bool {
             wanted?.utf8.elementsEqual((text ?? "").utf8) ?? true
         }
+        if !run.step.isEmpty, filter.missing.contains("step") { return false }
+        if run.error?.type.isEmpty == false, filter.missing.contains("errorType") { return false }
         return includes(status: run.status) && run.since >= since.from && run.since < since.to
             && isMet(filter.step, by: run.step) && isMet(filter.errorType, by: run.error?.type)
             && isMet(filter.parent, by: run.parent)
@@ -150,16 +161,16 @@ private struct FreeText {
         (self.text, lowercased) = (text, Array(text.lowercased().utf8))
         keyPrefix = KindFilter.encode(keyPrefix: String(text.trimmingPrefix(kind + "/")))
         values = schema.attributes.compactMap { attribute in
-            attribute.type.value(of: text).map { (attribute.name, $0) }
+            attribute.type.value(of: text).flatMap { attribute.isExact($0) ? (attribute.name, $0) : nil }
         }
         ranges =
             [IndexRange.keys(of: kind).keys(withPrefix: keyPrefix), .step(text, of: kind), .errors(of: kind)]
             + values.map { .attribute($0, is: $1, of: kind) }
     }
 
-    func matches(_ entry: IndexEntry) -> Bool {
+    func matches(_ entry: IndexEntry, _ record: AttributeRecord?) -> Bool {
         entry.address.key.hasPrefix(keyPrefix) || entry.run.step.utf8.elementsEqual(text.utf8)
-            || values.contains { entry.attributes?[$0].contains($1) == true }
+            || values.contains { record?[$0].contains($1) == true }
             || entry.run.error?.contains(lowercased: lowercased) == true
     }
 }

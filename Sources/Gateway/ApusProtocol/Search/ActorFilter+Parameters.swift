@@ -6,7 +6,7 @@ extension ActorFilter {
 
     static let parameterNames = [
         "kind", "status", "prefix", "step", "error", "errorType", "failing", "older", "newer", "createdAfter",
-        "createdBefore", "parent", "q",
+        "createdBefore", "parent", "q", "missing",
     ]
 
     /// Adds the condition of one parameter.
@@ -15,19 +15,27 @@ extension ActorFilter {
         guard value.utf8.count <= Self.textBytesMax else {
             throw .validation("a filter value can have at most \(Self.textBytesMax) bytes", field: "filter")
         }
+        // An unset variable in a script must not select more actors.
+        if value.trimmed.isEmpty, Self.parameterNames.contains(name) {
+            throw .validation("\(name): expected a value that is not empty", field: name)
+        }
+        let list = value.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         switch name {
-        case "kind":
-            kinds.formUnion(value.split(separator: ",", omittingEmptySubsequences: false).map(String.init))
-        case "status":
-            for text in value.split(separator: ",", omittingEmptySubsequences: false) {
-                statuses.insert(try Self.status(String(text).trimmed))
+        case "kind": kinds.formUnion(list)
+        case "status": for text in list { statuses.insert(try Self.status(text.trimmed)) }
+        case "missing":
+            missing.formUnion(list.map(\.trimmed))
+            guard
+                missing.subtracting(["step", "errorType"]).count
+                    == missingAttributes.count(where: AttributeCondition.isValid)
+            else {
+                throw .validation("missing: expected step, errorType or attr.NAME", field: name)
             }
         case "step": try Self.set(&step, name, to: value)
         case "errorType": try Self.set(&errorType, name, to: value)
-        // Reject empty values, so that an unset variable in a script cannot select all actors.
-        case "prefix": try Self.set(&keyPrefix, name, to: value.isEmpty ? nil : value)
-        case "error": try Self.set(&error, name, to: value.isEmpty ? nil : value)
-        case "q": try Self.set(&text, name, to: value.trimmed.isEmpty ? nil : value.trimmed)
+        case "prefix": try Self.set(&keyPrefix, name, to: value)
+        case "error": try Self.set(&error, name, to: value)
+        case "q": try Self.set(&text, name, to: value.trimmed)
         case "failing": try Self.set(&isFailing, name, to: Bool(value.lowercased()), "true or false")
         case "parent":
             try Self.set(
@@ -67,7 +75,7 @@ extension ActorFilter {
         ]
         var all = kinds.sorted().map { ("kind", $0) } + statuses.sorted().map { ("status", $0) }
         all += single.compactMap { name, value in value.map { (name, $0) } }
-        return all + attributes.map { ($0.parameter, $0.text) }
+        return all + missing.sorted().map { ("missing", $0) } + attributes.map { ($0.parameter, $0.text) }
     }
 
     private static func age(_ seconds: UInt64) -> String { "\(UInt32(clamping: seconds))s" }

@@ -37,6 +37,7 @@ package struct ActorSearch: Hashable, Sendable {
             throw .badRequest("a search can have at most \(Self.parametersMax) parameters")
         }
         let own = ["limit"] + (isCount ? ["group"] : ["sort", "after", "fields"])
+        var given: Set<String> = []
         for pair in pairs {
             let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             // A plus sign means a space, except in `after`, which is an actor address.
@@ -46,6 +47,9 @@ package struct ActorSearch: Hashable, Sendable {
                 throw .badRequest("the query is not percent-encoded UTF-8")
             }
             if own.contains(name) {
+                guard given.insert(name).inserted || name == "group" || name == "fields" else {
+                    throw .validation("\(name) can be given only once", field: name)
+                }
                 try set(name, to: value)
             } else if !others.contains(name), try !filter.set(name, to: value) {
                 throw Self.unknown(name, among: ActorFilter.parameterNames + own)
@@ -119,16 +123,23 @@ package struct ActorSearch: Hashable, Sendable {
 
     // MARK: Between nodes
 
+    /// Converts between `missing` and the empty values that nodes of all releases exchange in its place.
+    private static func swappingMissing(in query: String) -> String {
+        let pairs: [Substring] = ["step=", "missing=step", "errorType=", "missing=errorType"]
+        return query.split(separator: "&").map { pairs.firstIndex(of: $0).map { pairs[$0 ^ 1] } ?? $0 }
+            .joined(separator: "&")
+    }
+
     package func write(to writer: inout ByteWriter) {
         writer.bool(groupings != nil)
-        writer.string(query)
+        writer.string(Self.swappingMissing(in: query))
         writer.varint(keyPatterns.count)
         for pattern in keyPatterns { writer.string(pattern.description) }
         writer.varint(now)
     }
 
     package init(from reader: inout ByteReader) throws(WireError) {
-        let (isCount, query) = (try reader.bool(), try reader.string())
+        let (isCount, query) = (try reader.bool(), Self.swappingMissing(in: try reader.string()))
         do { try self.init(query: query[...], isCount: isCount) } catch { throw .invalid(error.message) }
         for _ in 0..<(try reader.count("key patterns", limit: AccessGrant.limitsMax)) {
             guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("invalid key pattern") }

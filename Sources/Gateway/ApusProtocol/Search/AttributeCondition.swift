@@ -21,7 +21,7 @@ public struct AttributeCondition: Hashable, Sendable {
     /// The comparison that the attribute must satisfy.
     public var comparison: Comparison
     /// The value as text, which the node reads as the attribute's type. With `equal`, empty text also
-    /// matches actors that have no value.
+    /// matches actors that have no value, but a bulk command rejects it.
     public var text: String
 
     /// Creates a condition whose value is given as text.
@@ -43,7 +43,13 @@ public struct AttributeCondition: Hashable, Sendable {
             let known = Comparison.allCases.map(\.rawValue).joined(separator: ", ")
             throw .validation("unknown comparison in \"\(field)\"; expected one of: \(known)", field: field)
         }
-        guard text.utf8.count <= AttributeValue.stringBytesMax else {
+        guard comparison == .equal || !text.isEmpty else {
+            throw .validation("\(field): expected a value that is not empty", field: field)
+        }
+        guard
+            text.utf8.count
+                <= (comparison == .prefix ? AttributeValue.stringBytesMax : AttributeValue.exactBytesMax)
+        else {
             throw .validation(
                 """
                 only the first \(AttributeValue.stringBytesMax) bytes of a value are indexed; search for \
@@ -65,6 +71,7 @@ extension AttributeType {
             case .string: .string(text)
             case .uuid: .string(plain.uppercased())
             case .integer: Int64(plain).map { .integer($0) }
+            case .number where Int64(plain).map({ Double(exactly: $0) == nil }) == true: nil
             case .number: Double(plain).flatMap { $0.isFinite ? .number($0) : nil }
             case .boolean: Bool(plain.lowercased()).map { .boolean($0) }
             case .date: SearchTime.millis(of: plain).map { .date($0) }

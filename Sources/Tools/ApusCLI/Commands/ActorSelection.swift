@@ -15,6 +15,9 @@ struct ActorSelection: ParsableArguments {
 
     func validate() throws {
         let filter = try selection.filter
+        do throws(ActorError) { try filter.validateForCommand() } catch {
+            throw ValidationError(error.message)
+        }
         guard actorKind != nil else {
             if filter.isSelective { return }
             throw ValidationError(

@@ -19,6 +19,9 @@ struct FilterOptions: ParsableArguments {
             discussion: "The comparisons are =, <, <=, >, >= and ^= (begins with).", valueName: "condition"))
     var conditions: [String] = []
 
+    @Option(help: ArgumentHelp("Select actors that have no step, errorType or attr.NAME.", valueName: "name"))
+    var missing: [String] = []
+
     @Option(help: "Select actors whose key begins with this text, such as org-1/.")
     var prefix: String?
 
@@ -77,7 +80,7 @@ struct FilterOptions: ParsableArguments {
             ]
             var parameters = kind.map { ("kind", $0) } + status.map { ("status", $0) }
             parameters += single.compactMap { name, value in value.map { (name, $0) } }
-            parameters += try conditions.map(Self.parameter)
+            parameters += try conditions.map(Self.parameter) + missing.map { ("missing", $0) }
             var filter = ActorFilter()
             do throws(ActorError) {
                 for (name, value) in parameters { _ = try filter.set(name, to: value) }
@@ -96,7 +99,11 @@ struct FilterOptions: ParsableArguments {
         let text = condition.unicodeScalars.drop { $0 == " " }
         let name = text.prefix { !"=<>^! ".unicodeScalars.contains($0) }
         let rest = text.dropFirst(name.count).drop { $0 == " " }
-        guard let comparison = comparisons.first(where: { rest.starts(with: $0.symbol.unicodeScalars) })
+        guard let comparison = comparisons.first(where: { rest.starts(with: $0.symbol.unicodeScalars) }),
+            // Operators such as `<>` and `>>` must not be read as a comparison with a string.
+            [.equal, .prefix].contains(comparison.name)
+                || !rest.dropFirst(comparison.symbol.count).prefix(1).contains(
+                    where: "<>=!~^".unicodeScalars.contains)
         else {
             throw ValidationError(
                 """

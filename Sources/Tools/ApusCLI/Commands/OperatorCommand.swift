@@ -29,6 +29,28 @@ package struct OperatorCommand: AsyncParsableCommand {
     package init() {}
 }
 
+extension AsyncParsableCommand {
+    /// Runs the program, unless its command line repeats a single-value option.
+    package static func runProgram() async {
+        do {
+            var command = try parseStrictly(Array(CommandLine.arguments.dropFirst()))
+            if var command = command as? any AsyncParsableCommand {
+                try await command.run()
+            } else {
+                try command.run()
+            }
+        } catch { exit(withError: error) }
+    }
+
+    package static func parseStrictly(_ arguments: [String]) throws -> any ParsableCommand {
+        let command = try parseAsRoot(arguments)
+        if let problem = try RepeatedOption.problem(in: arguments, help: type(of: command)._dumpHelp()) {
+            throw ValidationError(problem)
+        }
+        return command
+    }
+}
+
 /// The options of every command that contacts a node.
 struct CommonOptions: ParsableArguments {
     @Option(help: ArgumentHelp("The node's URL. Environment: APUS_NODE.", valueName: "url"))

@@ -178,7 +178,7 @@ private final class Population {
         ("prefix=a", { $0.address.key.parts[0].utf8.first == 97 }),
         ("prefix=a/", { $0.address.key.parts[0] == "a" }),
         ("prefix=%C3%A9/1", { $0.address.key.parts[0] == "é" && $0.address.key.parts[1].hasPrefix("1") }),
-        ("step=pay", { $0.step == "pay" }), ("step=", { $0.step.isEmpty }),
+        ("step=pay", { $0.step == "pay" }), ("missing=step", { $0.step.isEmpty }),
         ("error=TIMED+OUT", { $0.error == "Timed out" }), ("failing=false", { $0.error == nil }),
         ("errorType=E", { $0.error != nil }), ("older=70s", { $0.since <= 30_000_000 }),
         ("newer=10s", { $0.since > 90_000_000 }),

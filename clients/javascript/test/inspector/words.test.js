@@ -120,12 +120,14 @@ test("the headline counts the runs with an error, the most urgent first", () => 
 test("a problem's link selects exactly its group, also if the group has no step", () => {
   const values = { kind: "order", status: "failed", step: null, errorType: "A&B" }
   const { query } = route.parse(route.link({ query: queryOfGroup(values) }))
-  assert.equal(String(filterOf(query)), "errorType=A%26B&failing=true&kind=order&status=failed&step=")
+  assert.equal(String(filterOf(query)),
+    "errorType=A%26B&failing=true&kind=order&missing=step&status=failed")
   assert.equal(String(filterOf({ group: "stuck", q: " a ", view: "x", none: "kind" })),
     "q=a&status=stalled&status=quarantined")
 })
 
 test("a typed condition names an attribute or a filter, and other text is searched as it is", () => {
+  for (const text of ["a<>1", "a>=", "a >> 1"]) assert.equal(typedCondition(text, ["a"]), undefined)
   const read = text => typedCondition(text, ["customer", "total"])
   assert.deepEqual([" Customer : “c 1” ", "total>=5", "error=a: b", "https://a", "step>1", "total"].map(read),
     [{ "attr.customer": "c 1" }, { "attr.total.gte": "5" }, { error: "a: b" }, undefined, undefined,

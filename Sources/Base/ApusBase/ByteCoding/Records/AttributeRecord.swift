@@ -26,6 +26,8 @@ package struct AttributeRecord: Hashable, Sendable {
 
     package subscript(name: String) -> [AttributeValue] { attributes.first { $0.name == name }?.values ?? [] }
 
+    package func contains(_ name: String) -> Bool { attributes.contains { $0.name == name } }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 96)
         writer.byte(Self.version)
@@ -67,8 +69,11 @@ package struct AttributeSchema: Hashable, Sendable {
         package var isList: Bool
         /// A number that the application increments when it changes how the value is derived.
         package var version: Int
+        /// Whether the declared type has values outside the range of `Int64`, which are indexed as its bounds.
+        package var isClamped: Bool
 
-        package init(name: String, type: AttributeType, isList: Bool, version: Int) {
+        package init(name: String, type: AttributeType, isList: Bool, version: Int, isClamped: Bool = false) {
+            self.isClamped = isClamped
             (self.name, self.type, self.isList, self.version) = (name, type, isList, version)
         }
     }
@@ -91,6 +96,12 @@ package struct AttributeSchema: Hashable, Sendable {
             writer.signed(Int64(attribute.version))
         }
         signature = XXH64.hash(writer.bytes)
+    }
+
+    /// Whether the record's values came from these declarations. Attributes that were added since are absent.
+    package func isSource(of record: AttributeRecord) -> Bool {
+        record.signature == signature
+            || record.signature == AttributeSchema(attributes.filter { record.contains($0.name) }).signature
     }
 
     package var isEmpty: Bool { attributes.isEmpty }

@@ -22,6 +22,8 @@ package struct AttributeValue: Hashable, Comparable, Sendable {
 
     /// Only this many bytes of a string are indexed.
     package static let stringBytesMax = 512
+    /// A longer string may be truncated, because truncation ends at a scalar of up to four bytes.
+    package static let exactBytesMax: Int = stringBytesMax - 4
     private static let signBit: UInt64 = 1 << 63
 
     package let bytes: [UInt8]
