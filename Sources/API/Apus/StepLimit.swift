@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 
@@ -12,14 +13,13 @@ import ApusProtocol
 public struct StepLimit: Hashable, Sendable {
     /// The name of the limit: 1 to 128 bytes of UTF-8.
     public let key: String
-    package private(set) var rule = LimitRule()
-    package private(set) var cost: UInt64 = 1
+    package var demand: LimitDemand = LimitDemand()
     private var invalidValue: String?
 
     /// Allows at most `count` attempts with this key to run at the same time.
     public static func concurrency(_ key: String, _ count: Int) -> StepLimit {
         var limit = StepLimit(key: key)
-        limit.rule.concurrency = limit.checked(count, "concurrency", from: 1)
+        limit.demand = LimitDemand(concurrency: limit.checked(count, "concurrency", from: 1))
         return limit
     }
 
@@ -30,14 +30,20 @@ public struct StepLimit: Hashable, Sendable {
     }
 
     /// Adds a rate limit with the same key: `.concurrency("stripe", 3).rate(100, per: .seconds(1))`.
+    ///
+    /// A limit can have four rates, each with its own cost. All of them apply.
     public func rate(_ count: Int, per period: Duration, cost: Int = 1) -> StepLimit {
         var limit = self
         let micros = UInt64(clamping: period.wholeMicroseconds)
         if !LimitRule.periodMicros.contains(micros) {
             limit.invalidValue = "its period is \(period), but must be from 1 millisecond to 366 days"
         }
-        limit.rule.rate = LimitRule.Rate(count: limit.checked(count, "rate", from: 1), periodMicros: micros)
-        limit.cost = limit.checked(cost, "cost", from: 0)
+        if demand.costs.count >= LimitRule.ratesMax {
+            limit.invalidValue = "it has more than \(LimitRule.ratesMax) rates"
+        }
+        let rate = LimitRule.Rate(count: limit.checked(count, "rate", from: 1), periodMicros: micros)
+        let cost = limit.checked(cost, "cost", from: 0)
+        limit.demand.add(rate, cost: cost)
         return limit
     }
 

@@ -233,10 +233,11 @@ extension HTTPConnectionHandler {
             }
         case .success(.limits(let route)):
             let service = gateway.service
+            let identity = Result { () throws(ActorError) in try exchange.identity }
             administer(
                 exchange, route.name, isChange: route.isChange, needs: route.isChange ? .operate : .read
             ) {
-                (body) throws(ActorError) in try await route.perform(body, on: service)
+                (body) throws(ActorError) in try await route.perform(body, identity.get(), on: service)
             }
         case .success(.audit(let limit)):
             let trail = gateway.configuration.audit

@@ -49,9 +49,9 @@ enum LimitHolders {
         if let slots = limit["concurrency"] {
             facts.append("has \(used) of \(slots.text) slots in use")
         }
-        if let rate = limit["rate"], let spent = limit["rateUsed"],
-            let period = limit["periodSeconds"]
-        {
+        for bound in [limit] + (limit["otherRates"]?.elements ?? []) {
+            guard let rate = bound["rate"], let spent = bound["rateUsed"], let period = bound["periodSeconds"]
+            else { continue }
             facts.append("has used \(spent.text) of \(rate.text) per \(period.text) s")
         }
         guard !facts.isEmpty else { return nil }

@@ -62,7 +62,9 @@ package enum LimitRoute: Hashable, Sendable {
         }
     }
 
-    func perform(_ body: Payload, on service: any ActorService) async throws(ActorError) -> Payload {
+    func perform(
+        _ body: Payload, _ identity: RequestIdentity?, on service: any ActorService
+    ) async throws(ActorError) -> Payload {
         let action = ActorAddress.overrideLimitAction
         switch self {
         case .list(let after, let limit):
@@ -73,17 +75,18 @@ package enum LimitRoute: Hashable, Sendable {
         case .show(let address): return try await Self.fetchDocument(service, address, .describe)
         case .override(let address):
             _ = try LimitRule(document: body)
-            return try await Self.fetchDocument(service, address, .action(action, input: body))
+            return try await Self.fetchDocument(service, address, .action(action, input: body), identity)
         case .reset(let address):
-            return try await Self.fetchDocument(service, address, .action(action, input: .null))
+            return try await Self.fetchDocument(service, address, .action(action, input: .null), identity)
         }
     }
 
     static func fetchDocument(
         _ service: any ActorService, _ address: ActorAddress, _ operation: ActorRequest.Operation,
-        timeoutMillis: UInt64? = nil
+        _ identity: RequestIdentity? = nil, timeoutMillis: UInt64? = nil
     ) async throws(ActorError) -> Payload {
-        let request = ActorRequest(target: address, operation: operation, timeLeftMillis: timeoutMillis)
+        let request = ActorRequest(
+            target: address, operation: operation, identity: identity, timeLeftMillis: timeoutMillis)
         let result = await withUnsafeContinuation { continuation in
             service.submit(request) { continuation.resume(returning: $0) }
         }

@@ -14,28 +14,52 @@ package struct LimitRule: Hashable, Sendable {
 
     /// The largest concurrency, rate and cost.
     package static let countMax: UInt64 = 1_000_000_000_000
+    package static let ratesMax: Int = 4
     /// The valid periods, from one millisecond to 366 days.
     package static let periodMicros: ClosedRange<UInt64> = 1_000...31_622_400_000_000
 
     package var concurrency: UInt64?
-    package var rate: Rate?
+    /// The rates in the order of their declaration. All of them apply.
+    package var rates: [Rate] = []
+    package var rate: Rate? { rates.first }
 
     package init(concurrency: UInt64? = nil, rate: Rate? = nil) {
-        (self.concurrency, self.rate) = (concurrency, rate)
+        (self.concurrency, rates) = (concurrency, rate.map { [$0] } ?? [])
     }
 
     package var isEmpty: Bool { concurrency == nil && rate == nil }
 
     /// Returns this rule, with any unset bounds taken from `other`.
     package func falling(backTo other: LimitRule) -> LimitRule {
-        LimitRule(concurrency: concurrency ?? other.concurrency, rate: rate ?? other.rate)
+        var rule = LimitRule(concurrency: concurrency ?? other.concurrency)
+        rule.rates = rates.isEmpty ? other.rates : rates
+        return rule
+    }
+
+    /// For each of `others`, the index of the rate of this rule that it continues: an equal rate, or else one
+    /// with the same period, or else the first remaining one.
+    package func indices(matching others: [Rate]) -> [Int?] {
+        var found = [Int?](repeating: nil, count: others.count)
+        let tests: [(Rate, Rate) -> Bool] = [
+            { $0 == $1 }, { $0.periodMicros == $1.periodMicros }, { _, _ in true },
+        ]
+        for matches in tests {
+            for place in others.indices where found[place] == nil {
+                found[place] = rates.indices.first {
+                    !found.contains($0) && matches(rates[$0], others[place])
+                }
+            }
+        }
+        return found
     }
 
     // MARK: Storage
 
+    /// Nodes before format version 4 read at most one rate.
     package func write(to writer: inout ByteWriter) {
         writer.optional(concurrency) { $0.varint($1) }
-        writer.optional(rate) { writer, rate in
+        writer.varint(rates.count)
+        for rate in rates {
             writer.varint(rate.count)
             writer.varint(rate.periodMicros)
         }
@@ -43,10 +67,10 @@ package struct LimitRule: Hashable, Sendable {
 
     package init(from reader: inout ByteReader) throws(WireError) {
         concurrency = try reader.optional { reader throws(WireError) in try Self.count(&reader) }
-        rate = try reader.optional { reader throws(WireError) in
-            Rate(count: try Self.count(&reader), periodMicros: try reader.varint())
+        for _ in 0..<(try reader.count("rates", limit: Self.ratesMax)) {
+            rates.append(Rate(count: try Self.count(&reader), periodMicros: try reader.varint()))
         }
-        if let rate, !Self.periodMicros.contains(rate.periodMicros) {
+        guard rates.allSatisfy({ Self.periodMicros.contains($0.periodMicros) }) else {
             throw .invalid("the period of a rate limit is out of range")
         }
     }
@@ -62,6 +86,7 @@ package struct LimitRule: Hashable, Sendable {
         LimitDocument.Rule {
             ($0.concurrency, $0.rate) = (concurrency, rate?.count)
             $0.periodSeconds = rate.map { Double($0.periodMicros) / 1e6 }
+            $0.otherRates = rates.count < 2 ? nil : rates.dropFirst().map { LimitRule(rate: $0).document }
         }
     }
 
@@ -94,7 +119,7 @@ package struct LimitRule: Hashable, Sendable {
                 "rate requires periodSeconds, a number from 0.001 to 31622400 (366 days)",
                 field: "periodSeconds")
         }
-        rate = Rate(count: count, periodMicros: micros)
+        rates = [Rate(count: count, periodMicros: micros)]
     }
 }
 

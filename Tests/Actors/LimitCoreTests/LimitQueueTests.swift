@@ -105,13 +105,13 @@ private func rate(_ count: UInt64, perSeconds seconds: UInt64) -> LimitRule {
     @Test("Overrides take precedence until they are reset")
     func overridesTakePrecedenceUntilTheyAreReset() throws {
         var limit = Harness()
-        limit.queue.override(with: LimitRule(concurrency: 0))
+        limit.queue.override(with: LimitRule(concurrency: 0), at: limit.now)
         limit.advance()
         try limit.reload()
         #expect(try (1...4).flatMap { try limit.acquire($0, LimitRule(concurrency: 3)) } == [])
-        limit.queue.override(with: LimitRule(concurrency: 1))
+        limit.queue.override(with: LimitRule(concurrency: 1), at: limit.now)
         #expect(limit.advance() == [1])
-        limit.queue.reset()
+        limit.queue.reset(at: limit.now)
         #expect(limit.advance() == [2, 3])
         #expect(try limit.acquire(5, LimitRule(concurrency: 4)) == [4])
     }
@@ -161,8 +161,7 @@ private func rate(_ count: UInt64, perSeconds seconds: UInt64) -> LimitRule {
     }
 
     @Test("Random traffic never exceeds a bound", arguments: 1...20 as ClosedRange<UInt64>)
-    func randomTrafficNeverExceedsABound(seed: UInt64) throws
-    {
+    func randomTrafficNeverExceedsABound(seed: UInt64) throws {
         var (random, limit) = (SplitMix64(seed: seed), Harness())
         let rule = LimitRule(concurrency: 4, rate: .init(count: 20, periodMicros: 640_000_000))
         var (costs, holders) = ([UInt64: UInt64](), [UInt64]())

@@ -22,16 +22,23 @@ package struct LimitEntry: Hashable, Sendable {
     package internal(set) var sequence: UInt64 = 0
     package internal(set) var isHolder = false
 
-    private static let version: UInt8 = 1
+    /// Stored in version 2 of the encoding; nil for a step that arrived before format version 4.
+    package var demand: LimitDemand?
 
     package init(_ id: ID, actor: ActorID, address: ActorAddress, step: String, cost: UInt64, since: UInt64) {
         (self.id, self.actor, self.address) = (id, actor, address)
         (self.step, self.cost, self.since) = (step, cost, since)
     }
 
+    /// The step's cost for each rate. A rate that only other steps declare counts the step once.
+    func costs(for rates: [LimitRule.Rate]) -> [UInt64] {
+        guard let demand else { return rates.indices.map { $0 == 0 ? cost : 1 } }
+        return demand.rule.indices(matching: rates).map { $0.map { demand.costs[$0] } ?? 1 }
+    }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 64)
-        writer.byte(Self.version)
+        writer.byte(demand == nil ? 1 : 2)
         writer.bool(isHolder)
         writer.varint(sequence)
         writer.varint(UInt64(id.source.rawValue))
@@ -41,12 +48,13 @@ package struct LimitEntry: Hashable, Sendable {
         writer.string(step)
         writer.varint(cost)
         writer.varint(since)
+        demand?.write(to: &writer)
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitEntry {
         var reader = ByteReader(bytes)
-        try reader.expect(version: version, of: "limit entry")
+        let version = try reader.expect(version: 2, of: "limit entry")
         let (isHolder, sequence) = (try reader.bool(), try reader.varint().countable("a limit's sequence"))
         let source = PartitionID(try reader.count("a partition", limit: Int(UInt32.max)))
         var entry = LimitEntry(
@@ -54,6 +62,7 @@ package struct LimitEntry: Hashable, Sendable {
             address: try reader.address(), step: try reader.string(), cost: try LimitRule.count(&reader),
             since: try reader.varint().countable("a time"))
         (entry.isHolder, entry.sequence) = (isHolder, sequence)
+        if version > 1 { entry.demand = try LimitDemand(from: &reader) }
         try reader.finish()
         return entry
     }

@@ -3,34 +3,100 @@ import ApusProtocol
 
 /// The stored state of a limit, apart from its entries.
 package struct LimitHeader: Hashable, Sendable {
+    /// An operator's command that had an idempotency key. The key and the body are stored as hashes.
+    struct Receipt: Hashable {
+        var key: UInt64
+        var body: UInt64
+        var expiresAt: UInt64
+    }
+
+    static let receiptsMax: Int = 32
+
     /// The bounds that steps have declared most recently.
-    var declared = LimitRule()
+    private(set) var declared = LimitRule()
     /// The bounds that an operator has set.
-    var override = LimitRule()
+    private(set) var override = LimitRule()
     /// No step starts before this time, in microseconds since 1970.
     var pausedUntil: UInt64 = 0
-    var window = RateWindow()
+    /// One window for each of `rule.rates`.
+    var windows: [RateWindow] = []
+    var receipts: [Receipt] = []
 
-    private static let version: UInt8 = 1
+    /// The bounds in effect. An override replaces the declared rate with the same period, or else the first.
+    var rule: LimitRule {
+        var rule = override.falling(backTo: declared)
+        if let rate = override.rate, let index = declared.indices(matching: [rate])[0] {
+            rule.rates = declared.rates
+            rule.rates[index] = rate
+        }
+        return rule
+    }
 
-    var rule: LimitRule { override.falling(backTo: declared) }
+    /// The rates by which windows and costs are identified.
+    var countedRates: [LimitRule.Rate] { declared.falling(backTo: override).rates }
 
+    /// How long each window keeps a grant. A declared period still counts, because a reset returns to it.
+    private var retentionMicros: [UInt64] {
+        zip(rule.rates, countedRates).map { max($0.periodMicros, $1.periodMicros) }
+    }
+
+    /// When nothing in the header matters any more, apart from an override; 0 if that is already so.
+    var end: UInt64 {
+        zip(windows, retentionMicros).map { $0.end(after: $1) }.reduce(
+            max(pausedUntil, receipts.last?.expiresAt ?? 0), max)
+    }
+
+    /// Changes the settings. Each rate keeps its usage, and a changed rate loses its debt.
+    mutating func set(declared: LimitRule, override: LimitRule, at now: UInt64) {
+        guard declared != self.declared || override != self.override else { return }
+        expire(at: now)
+        let old = self
+        (self.declared, self.override) = (declared, override)
+        let sources = old.declared.falling(backTo: old.override).indices(matching: countedRates)
+        windows = zip(sources, rule.rates).map { source, rate in
+            guard let source else { return RateWindow() }
+            var window = old.windows[source]
+            if rate != old.rule.rates[source] { window.cancelDebt(at: now) }
+            return window
+        }
+    }
+
+    mutating func expire(at now: UInt64) {
+        for (index, micros) in retentionMicros.enumerated() { windows[index].expire(at: now, after: micros) }
+        receipts.removeAll { $0.expiresAt <= now }
+        if pausedUntil <= now { pausedUntil = 0 }
+    }
+
+    /// Version 2 adds the windows of further rates, and the receipts.
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 32)
-        writer.byte(Self.version)
+        let version: UInt8 = windows.count > 1 || !receipts.isEmpty ? 2 : 1
+        writer.byte(version)
         declared.write(to: &writer)
         override.write(to: &writer)
         writer.varint(pausedUntil)
-        window.write(to: &writer)
+        for window in windows.isEmpty ? [RateWindow()] : windows { window.write(to: &writer) }
+        if version > 1 { writer.varint(receipts.count) }
+        for receipt in receipts {
+            writer.fixed(receipt.key)
+            writer.fixed(receipt.body)
+            writer.varint(receipt.expiresAt)
+        }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitHeader {
         var reader = ByteReader(bytes)
-        try reader.expect(version: version, of: "limit header")
-        let header = LimitHeader(
-            declared: try LimitRule(from: &reader), override: try LimitRule(from: &reader),
-            pausedUntil: try reader.varint(), window: try RateWindow(from: &reader))
+        let version = try reader.expect(version: 2, of: "limit header")
+        var header = LimitHeader()
+        (header.declared, header.override) = (try LimitRule(from: &reader), try LimitRule(from: &reader))
+        header.pausedUntil = try reader.varint()
+        if header.rule.rates.isEmpty { _ = try RateWindow(from: &reader) }
+        for _ in header.rule.rates { header.windows.append(try RateWindow(from: &reader)) }
+        for _ in 0..<(version > 1 ? try reader.count("limit commands", limit: receiptsMax) : 0) {
+            header.receipts.append(
+                Receipt(key: try reader.fixed(), body: try reader.fixed(), expiresAt: try reader.varint()))
+        }
         try reader.finish()
         return header
     }

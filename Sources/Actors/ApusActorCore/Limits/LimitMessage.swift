@@ -11,10 +11,18 @@ package enum LimitMessage: Hashable, Sendable {
     /// Queries the status of the `acquire` with this message number. The response is a repeated grant, or
     /// `lostReply` if the step is unknown. There is no response while the step is queued.
     case check(number: UInt64)
+    /// The form of `acquire` from format version 4 on.
+    case demand(step: String, LimitDemand)
+    /// Repeats the demand of a waiting step after a restart, which may have changed the step's code.
+    case redeclare(number: UInt64, LimitDemand)
 
     /// The reply for a step that the limit does not know. A grant's reply is empty.
     package static let lostReply: [UInt8] = [1]
     package static let action = "apus:limit"
+    /// The action of the messages that travel in `MessageFlow.limit`.
+    package static let flowAction: String = "apus:limit-flow"
+    /// Added to the numbers of that flow, to distinguish them from the numbers of the request flow.
+    package static let flowOffset: UInt64 = 1 << 48
     private static let version: UInt8 = 1
 
     package func encoded() -> [UInt8] {
@@ -30,6 +38,14 @@ package enum LimitMessage: Hashable, Sendable {
             writer.byte(2)
             writer.varint(number)
             writer.varint(pauseMicros)
+        case .demand(let step, let demand):
+            writer.byte(4)
+            writer.string(step)
+            demand.write(to: &writer)
+        case .redeclare(let number, let demand):
+            writer.byte(5)
+            writer.varint(number)
+            demand.write(to: &writer)
         case .check(let number):
             writer.byte(3)
             writer.varint(number)
@@ -48,6 +64,8 @@ package enum LimitMessage: Hashable, Sendable {
                 cost: try LimitRule.count(&reader))
         case 2: message = .release(number: try reader.varint(), pauseMicros: try reader.varint())
         case 3: message = .check(number: try reader.varint())
+        case 4: message = .demand(step: try reader.string(), try LimitDemand(from: &reader))
+        case 5: message = .redeclare(number: try reader.varint(), try LimitDemand(from: &reader))
         case let tag: throw .unknown(what: "limit message", value: UInt64(tag))
         }
         try reader.finish()
@@ -56,10 +74,13 @@ package enum LimitMessage: Hashable, Sendable {
 }
 
 extension ByteReader {
-    mutating func expect(version: UInt8, of format: String) throws(WireError) {
+    /// Reads an encoding version from 1 to `version`.
+    @discardableResult
+    mutating func expect(version: UInt8, of format: String) throws(WireError) -> UInt8 {
         let found = try byte()
-        guard found == version else {
+        guard 1...version ~= found else {
             throw .version(what: format, found: UInt64(found), newest: UInt64(version))
         }
+        return found
     }
 }

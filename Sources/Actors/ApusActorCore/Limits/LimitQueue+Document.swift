@@ -4,14 +4,15 @@ import ApusProtocol
 extension LimitQueue {
     /// Returns the JSON for `GET /limits/{key}`, listing at most `count` holders and `count` waiting steps.
     package func document(at now: UInt64, naming count: Int) -> Payload {
-        let rule = header.rule
-        var window = header.window
-        window.expire(at: now, under: rule.rate)
+        let rates = bounds.rates.map { index, rate in
+            var document = LimitRule(rate: rate).document
+            document.rateUsed = header.windows[index].used(at: now, under: rate)
+            return document
+        }
         let document = LimitDocument {
-            ($0.key, $0.concurrency, $0.rate) = (key, rule.concurrency, rule.rate?.count)
-            ($0.periodSeconds, $0.rateUsed) = (
-                rule.document.periodSeconds, rule.rate == nil ? nil : window.used
-            )
+            ($0.key, $0.concurrency, $0.rate) = (key, bounds.concurrency, rates.first?.rate)
+            ($0.periodSeconds, $0.rateUsed) = (rates.first?.periodSeconds, rates.first?.rateUsed)
+            $0.otherRates = rates.count > 1 ? Array(rates.dropFirst()) : nil
             ($0.declared, $0.used, $0.waiting) = (header.declared.document, usedCount, waitingCount)
             $0.override = header.override.isEmpty ? nil : header.override.document
             $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil

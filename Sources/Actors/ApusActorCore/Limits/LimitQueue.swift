@@ -20,6 +20,7 @@ package struct LimitQueue: Sendable {
     package static let pauseMicrosMax: UInt64 = 86_400_000_000
     /// The maximum number of grants in one batch, which bounds the size of a record.
     static let grantsMax = 256
+    private static let receiptMicros: UInt64 = 86_400_000_000
     private static let congestionMicros: UInt64 = 50_000
     private static let auditMicros: UInt64 = 60_000_000
     private static let auditMicrosMax: UInt64 = 600_000_000
@@ -32,6 +33,10 @@ package struct LimitQueue: Sendable {
     private var waiters: [LimitEntry.ID: [UInt8]] = [:]
     /// The IDs of the waiting steps in arrival order. IDs of released steps are removed lazily.
     private var order = Deque<LimitEntry.ID>()
+    /// The waiting compensations, which precede `order`.
+    private var compensations: Deque<LimitEntry.ID> = []
+    /// The number of entries that declare each type of bound. A bound that none declares delays no step.
+    private var declarers: (concurrency: Int, rate: Int) = (0, 0)
     private var nextSequence: UInt64 = 0
     private var auditAt: UInt64?
     /// Entries whose stored form is out of date.
@@ -44,11 +49,33 @@ package struct LimitQueue: Sendable {
     /// Whether the key has no state, in memory or in storage.
     package var isIdle: Bool { storedHeader == nil && !needsStorage }
 
-    private var isInUse: Bool { !holders.isEmpty || !waiters.isEmpty || !header.window.isEmpty }
-    private var needsStorage: Bool { isInUse || header.pausedUntil > 0 || !header.override.isEmpty }
+    private var isInUse: Bool {
+        !holders.isEmpty || !waiters.isEmpty || !header.windows.allSatisfy(\.isEmpty)
+    }
+    /// Whether the key is in use, paused or overridden.
+    package var isActive: Bool { isInUse || header.pausedUntil > 0 || !header.override.isEmpty }
+    private var needsStorage: Bool { isActive || !header.receipts.isEmpty }
+
+    /// The bounds that apply to the present steps, and the indices of their rates in the header.
+    var bounds: (concurrency: UInt64?, rates: [(offset: Int, element: LimitRule.Rate)]) {
+        let (rule, isEmpty) = (header.rule, holders.isEmpty && waiters.isEmpty)
+        return (
+            isEmpty || declarers.concurrency > 0 ? rule.concurrency : header.override.concurrency,
+            rule.rates.enumerated().filter {
+                isEmpty || declarers.rate > 0 || $0.element == header.override.rate
+            }
+        )
+    }
+
+    private mutating func count(_ entry: LimitEntry, _ change: Int) {
+        if entry.demand == nil || entry.demand?.rule.concurrency != nil { declarers.concurrency += change }
+        if entry.demand?.costs.isEmpty != true { declarers.rate += change }
+    }
 
     /// The first waiting steps.
-    func next(_ count: Int) -> [LimitEntry] { Array(order.lazy.compactMap(waiter).prefix(count)) }
+    func next(_ count: Int) -> [LimitEntry] {
+        Array([compensations, order].joined().lazy.compactMap(waiter).prefix(count))
+    }
 
     private func waiter(_ id: LimitEntry.ID) -> LimitEntry? {
         waiters[id].flatMap { try? LimitEntry.decode($0) }
@@ -67,47 +94,85 @@ package struct LimitQueue: Sendable {
 
     package mutating func acquire(_ entry: LimitEntry, declaring rule: LimitRule) {
         // While the key is in use, keep the bounds that other steps declared and this step omits.
-        header.declared = isInUse ? rule.falling(backTo: header.declared) : rule
+        header.set(
+            declared: isInUse ? rule.falling(backTo: header.declared) : rule, override: header.override,
+            at: entry.since)
+        count(entry, 1)
         var entry = entry
         entry.sequence = nextSequence
         nextSequence += 1
         waiters[entry.id] = entry.encoded()
-        order.append(entry.id)
+        if entry.demand?.isCompensation == true {
+            compensations.append(entry.id)
+        } else {
+            order.append(entry.id)
+        }
         changed.append(entry.id)
+    }
+
+    /// Applies a waiting step's changed declaration. The step keeps its place.
+    package mutating func redeclare(_ id: LimitEntry.ID, _ demand: LimitDemand, at now: UInt64) {
+        guard var entry = waiter(id), entry.demand != demand else { return }
+        count(entry, -1)
+        (entry.demand, entry.cost) = (demand, demand.costs.first ?? 1)
+        count(entry, 1)
+        waiters[id] = entry.encoded()
+        changed.append(id)
+        header.set(declared: demand.rule.falling(backTo: header.declared), override: header.override, at: now)
     }
 
     /// Frees a slot or a place in the queue. Repeating a release has no effect.
     package mutating func release(_ id: LimitEntry.ID, pauseMicros: UInt64, at now: UInt64) {
-        guard holders.removeValue(forKey: id) != nil || waiters.removeValue(forKey: id) != nil else { return }
+        guard let entry = holders.removeValue(forKey: id) ?? waiter(id) else { return }
+        waiters[id] = nil
+        count(entry, -1)
         changed.append(id)
         header.pausedUntil = max(
             header.pausedUntil, pauseMicros == 0 ? 0 : now + min(pauseMicros, Self.pauseMicrosMax))
-        if order.count > 2 * waiters.count + 64 { order = order.filter { waiters[$0] != nil } }
+        guard order.count + compensations.count > 2 * waiters.count + 64 else { return }
+        order = order.filter { waiters[$0] != nil }
+        compensations = compensations.filter { waiters[$0] != nil }
     }
 
     /// Overrides the bounds that `rule` specifies, and leaves the other overrides unchanged.
-    package mutating func override(with rule: LimitRule) {
-        header.override = rule.falling(backTo: header.override)
+    package mutating func override(with rule: LimitRule, at now: UInt64) {
+        header.set(declared: header.declared, override: rule.falling(backTo: header.override), at: now)
     }
 
-    /// Removes the overrides and ends a pause.
-    package mutating func reset() { (header.override, header.pausedUntil) = (LimitRule(), 0) }
+    /// Removes the overrides, and ends a pause and any debt.
+    package mutating func reset(at now: UInt64) {
+        header.set(declared: header.declared, override: LimitRule(), at: now)
+        header.pausedUntil = 0
+        for index in header.windows.indices { header.windows[index].cancelDebt(at: now) }
+    }
+
+    /// Whether a command with this idempotency key was already applied. Both arguments are hashes.
+    package func hasApplied(key: UInt64, body: UInt64) throws(ActorError) -> Bool {
+        guard let receipt = header.receipts.first(where: { $0.key == key }) else { return false }
+        guard receipt.body == body else { throw .idempotencyKeyReused }
+        return true
+    }
+
+    package mutating func remember(key: UInt64, body: UInt64, at now: UInt64) {
+        if header.receipts.count == LimitHeader.receiptsMax { header.receipts.removeFirst() }
+        header.receipts.append(.init(key: key, body: body, expiresAt: now + Self.receiptMicros))
+    }
 
     // MARK: Granting
 
     /// - Parameter canNotify: whether a grant can be sent to a partition now.
     package mutating func advance(at now: UInt64, canNotify: (PartitionID) -> Bool) -> Progress {
         var progress = Progress()
-        let rule = header.rule
-        header.window.expire(at: now, under: rule.rate)
-        if header.pausedUntil <= now { header.pausedUntil = 0 }
-        while let id = order.first, UInt64(holders.count) < rule.concurrency ?? .max {
+        let (concurrency, rates) = bounds
+        header.expire(at: now)
+        while let id = compensations.first ?? order.first, UInt64(holders.count) < concurrency ?? .max {
             guard var entry = waiter(id) else {
-                order.removeFirst()
+                _ = compensations.popFirst() ?? order.popFirst()
                 continue
             }
-            var start: UInt64? = 0
-            if let rate = rule.rate { start = header.window.time(for: entry.cost, under: rate) }
+            let costs = entry.costs(for: header.countedRates)
+            let times = rates.compactMap { header.windows[$0].time(for: costs[$0], under: $1) }
+            let start: UInt64? = times.count == rates.count ? times.max() ?? 0 : nil
             progress.deadline = start.map { max($0, header.pausedUntil, now) }
             guard progress.deadline == now, progress.grants.count < Self.grantsMax else { break }
             guard canNotify(id.source) else {
@@ -116,15 +181,15 @@ package struct LimitQueue: Sendable {
             }
             (entry.isHolder, entry.since, progress.deadline) = (true, now, nil)
             (holders[id], waiters[id]) = (entry, nil)
-            order.removeFirst()
+            _ = compensations.popFirst() ?? order.popFirst()
             if changed.last != id { changed.append(id) }
-            if let rate = rule.rate { header.window.add(entry.cost, at: now, under: rate) }
+            for (index, rate) in rates { header.windows[index].add(costs[index], at: now, under: rate) }
             progress.grants.append(entry)
         }
         progress.grants += audit(at: now).filter { canNotify($0.id.source) }
         if waiters.isEmpty, holders.isEmpty {
             // The key is deleted when its state can no longer delay a step.
-            let end = max(header.pausedUntil, rule.rate.flatMap(header.window.end) ?? 0)
+            let end = header.end
             progress.deadline = end > 0 ? end : nil
         }
         if let auditAt { progress.deadline = min(progress.deadline ?? auditAt, auditAt) }
@@ -173,7 +238,7 @@ package struct LimitQueue: Sendable {
         _ items: some Sequence<(id: [UInt8], value: [UInt8])>
     ) throws(WireError) -> [ActorAddress: LimitQueue] {
         var queues: [ActorAddress: LimitQueue] = [:]
-        var arrivals: [ActorAddress: [(sequence: UInt64, id: LimitEntry.ID)]] = [:]
+        var arrivals: [ActorAddress: [(sequence: UInt64, id: LimitEntry.ID, isFirst: Bool)]] = [:]
         for (id, value) in items {
             var reader = ByteReader(id)
             let key = try reader.string()
@@ -185,17 +250,21 @@ package struct LimitQueue: Sendable {
             } else {
                 let entry = try LimitEntry.decode(value)
                 queue.nextSequence = max(queue.nextSequence, entry.sequence + 1)
+                queue.count(entry, 1)
                 if entry.isHolder {
                     queue.holders[entry.id] = entry
                 } else {
                     queue.waiters[entry.id] = value
-                    arrivals[address, default: []].append((entry.sequence, entry.id))
+                    arrivals[address, default: []].append(
+                        (entry.sequence, entry.id, entry.demand?.isCompensation == true))
                 }
             }
             queues[address] = queue
         }
         for (address, waiting) in arrivals {
-            queues[address]?.order = Deque(waiting.sorted { $0.sequence < $1.sequence }.map(\.id))
+            let sorted = waiting.sorted { $0.sequence < $1.sequence }
+            queues[address]?.order = Deque(sorted.filter { !$0.isFirst }.map(\.id))
+            queues[address]?.compensations = Deque(sorted.filter(\.isFirst).map(\.id))
         }
         return queues
     }

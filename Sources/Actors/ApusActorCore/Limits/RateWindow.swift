@@ -23,24 +23,32 @@ struct RateWindow: Hashable, Sendable {
     init() {}
 
     var isEmpty: Bool { buckets.isEmpty }
-    var used: UInt64 { buckets.reduce(0) { $0 + $1.cost } }
 
-    /// When the last bucket expires.
-    func end(under rate: LimitRule.Rate) -> UInt64? { buckets.map { $0.last + rate.periodMicros }.max() }
-
-    mutating func expire(at now: UInt64, under rate: LimitRule.Rate?) {
-        guard let rate else {
-            buckets = []
-            return
-        }
-        buckets.removeAll { $0.last + rate.periodMicros <= now }
+    func used(at now: UInt64, under rate: LimitRule.Rate) -> UInt64 {
+        buckets.reduce(0) { $1.last + rate.periodMicros > now ? $0 + $1.cost : $0 }
     }
 
-    /// Returns the earliest time at which `cost` can be granted: 0 for now, or nil for never. A cost that
+    /// When the last bucket expires; 0 if there is none.
+    func end(after micros: UInt64) -> UInt64 { buckets.map { $0.last + micros }.max() ?? 0 }
+
+    mutating func expire(at now: UInt64, after micros: UInt64) {
+        buckets.removeAll { $0.last + micros <= now }
+    }
+
+    /// Makes an excessive cost count for one period from its grant, like any other cost.
+    mutating func cancelDebt(at now: UInt64) {
+        for index in buckets.indices where buckets[index].last > now {
+            // Earlier releases did not store the time of such a grant.
+            buckets[index].first = min(buckets[index].first, now)
+            buckets[index].last = buckets[index].first
+        }
+    }
+
+    /// Returns the earliest time at which `cost` can be granted, or nil for never. A cost that
     /// exceeds the rate is granted once the window is empty, so that it cannot block the queue permanently.
     func time(for cost: UInt64, under rate: LimitRule.Rate) -> UInt64? {
         guard rate.count > 0 else { return nil }
-        var (left, time) = (used, 0 as UInt64)
+        var (left, time) = (buckets.reduce(0) { $0 + $1.cost }, 0 as UInt64)
         for bucket in buckets where left + cost > rate.count {
             left -= bucket.cost
             time = max(time, bucket.last + rate.periodMicros)
@@ -53,12 +61,24 @@ struct RateWindow: Hashable, Sendable {
         // An excessive cost stays in the window proportionally longer, which preserves the average rate.
         let owed = min(max(0, Double(cost) / Double(max(1, rate.count)) - 1), Self.periodsOwedMax)
         let time = now + UInt64(owed * Double(rate.periodMicros))
-        guard let bucket = buckets.last,
-            time <= bucket.first + rate.periodMicros / Self.resolution || buckets.count >= Self.bucketsMax
-        else { return buckets.append(Bucket(first: time, last: time, cost: cost)) }
-        buckets[buckets.count - 1] = Bucket(
-            first: bucket.first, last: max(bucket.last, time),
-            cost: min(bucket.cost + cost, LimitRule.countMax))
+        let isClose = buckets.last.map { time <= $0.first + rate.periodMicros / Self.resolution } == true
+        buckets.append(Bucket(first: now, last: time, cost: cost))
+        if isClose { return merge(buckets.count - 1) }
+        guard buckets.count > Self.bucketsMax else { return }
+        // Merge the neighbors that are closest relative to their age, which delays later grants the least.
+        func loss(_ index: Int) -> Double {
+            let last = buckets[index].last
+            return (Double(last) - Double(buckets[index - 1].first))
+                / Double(max(now - min(now, last), rate.periodMicros))
+        }
+        merge((1..<Self.bucketsMax).min { loss($0) < loss($1) } ?? 1)
+    }
+
+    /// Merges a bucket into its predecessor.
+    private mutating func merge(_ index: Int) {
+        let bucket = buckets.remove(at: index)
+        buckets[index - 1].last = max(buckets[index - 1].last, bucket.last)
+        buckets[index - 1].cost = min(buckets[index - 1].cost + bucket.cost, LimitRule.countMax)
     }
 
     func write(to writer: inout ByteWriter) {

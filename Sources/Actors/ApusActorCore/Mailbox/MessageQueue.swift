@@ -2,10 +2,13 @@ import DequeModule
 
 /// The ready and the delayed messages of one queue.
 struct MessageQueue: Sendable {
-    /// The available messages in delivery order: by priority, then by number.
+    /// The available messages in delivery order: by priority, then by number, except that delayed messages
+    /// keep the order of their due times.
     private(set) var ready: Deque<QueuedMessage> = []
     /// Delayed messages, in the order in which they become ready.
     private(set) var hidden: Deque<QueuedMessage> = []
+    /// For each priority, the place of the last message whose delay has ended.
+    private var lastPlaces: [UInt8: UInt64] = [:]
     /// A lower bound on the `availableAt` of all messages.
     private var earliestArrival = UInt64.max
     /// Whether `ready` is also in the order of arrival, so that its expired messages are a prefix.
@@ -33,7 +36,8 @@ struct MessageQueue: Sendable {
     mutating func show(at time: UInt64) {
         while let first = hidden.first, first.visibleAt <= time {
             var message = hidden.removeFirst()
-            message.reveal()
+            let priority = message.priority
+            message.reveal(after: &lastPlaces[priority, default: 0])
             insert(message)
         }
     }

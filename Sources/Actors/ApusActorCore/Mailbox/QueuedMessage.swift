@@ -33,6 +33,8 @@ package struct QueuedMessage: Hashable, Sendable {
 
     /// The former `visibleAt` of a message whose delay has ended. It is stored as `visibleAt`.
     private var revealedAt: UInt64 = 0
+    /// For a message whose initial delay has ended, the message number after which it is delivered.
+    private var place: UInt64?
 
     /// Identifies the message across moves to and from a dead-letter queue.
     package var firstNumber: UInt64 { origin ?? number }
@@ -64,11 +66,21 @@ package struct QueuedMessage: Hashable, Sendable {
     var availableAt: UInt64 { max(enqueuedAt, visibleAt, revealedAt) }
 
     /// Makes a delayed message available.
-    mutating func reveal() { (revealedAt, visibleAt) = (visibleAt, 0) }
+    /// - Parameter last: the place of the message that was due before it, which it must not overtake.
+    mutating func reveal(after last: inout UInt64) {
+        (revealedAt, visibleAt) = (visibleAt, 0)
+        // A redelivered message returns to its original place.
+        guard delivery == 1 else { return }
+        last = max(last, number)
+        place = last
+    }
 
     /// Returns whether this message is delivered before `other`, if both are available.
     func isBefore(_ other: QueuedMessage) -> Bool {
-        priority == other.priority ? number < other.number : priority > other.priority
+        guard priority == other.priority else { return priority > other.priority }
+        guard place != nil else { return other.place.map { number <= $0 } ?? (number < other.number) }
+        guard other.place != nil else { return !other.isBefore(self) }
+        return (revealedAt, number) < (other.revealedAt, other.number)
     }
 
     private var isPlain: Bool { visibleAt == 0 && revealedAt == 0 && priority == 0 && delivery == 1 }

@@ -20,7 +20,7 @@ extension ActorHost {
     }
 
     private static func limits(of shard: Shard, after: ActorAddress?, limit: Int) -> ActorPage {
-        let addresses = shard.partitions.values.flatMap(\.limiter.queues.keys)
+        let addresses = shard.partitions.values.flatMap { $0.limiter.queues.filter(\.value.isActive).keys }
             .filter { address in after.map { address > $0 } ?? true }.sorted()
         var page = ActorPage()
         page.hasMore = addresses.count > limit

@@ -1,6 +1,5 @@
 import ApusActorCore
 import ApusBase
-import ApusProtocol
 import DequeModule
 
 /// Unrecorded changes to a partition's claims, and the messages that they send to limits.
@@ -9,7 +8,8 @@ import DequeModule
 /// is therefore part of the record that ends its step, and is not lost if that record is rejected.
 struct ClaimChanges {
     enum Change {
-        case acquire(LimitRule, cost: UInt64)
+        case acquire(LimitMessage)
+        case redeclare(LimitDemand)
         case store
         case check
         case remove(pauseMicros: UInt64)
@@ -28,8 +28,9 @@ struct ClaimChanges {
         for _ in 0..<Self.perRecordMax {
             guard let (claim, change) = changes.popFirst() else { return }
             switch change {
-            case .acquire(let rule, let cost):
-                let message = LimitMessage.acquire(step: claim.record.step, rule: rule, cost: cost)
+            case .redeclare(let demand):
+                _ = Self.send(.redeclare(number: claim.record.number, demand), for: claim, in: &body, outbox)
+            case .acquire(let message):
                 claim.record.number = Self.send(message, for: claim, in: &body, outbox)
                 body.append(Self.store(claim))
             case .store: body.append(Self.store(claim))
@@ -51,11 +52,15 @@ struct ClaimChanges {
         _ message: LimitMessage, for claim: StepClaim, in body: inout TurnBody, _ outbox: Outbox
     ) -> UInt64 {
         guard let limit = claim.record.limit.flatMap(ActorAddress.init(limit:)) else { return 0 }
+        // All messages of a claim use the flow of its first one, so that they stay in order.
+        let usesLimitFlow =
+            if case .demand = message { true } else { claim.record.number > LimitMessage.flowOffset }
+        let action = usesLimitFlow ? LimitMessage.flowAction : LimitMessage.action
         let posted = outbox.post(
             ActorMessage(
                 sender: claim.record.address, target: limit, actorID: claim.record.actor,
-                content: .call(action: LimitMessage.action, input: message.encoded())))
+                content: .call(action: action, input: message.encoded())))
         body.append(posted.operation)
-        return posted.number
+        return posted.number + (usesLimitFlow ? LimitMessage.flowOffset : 0)
     }
 }

@@ -35,13 +35,22 @@ final class Limiter {
             shard.logger.error("cannot decode a message from \(message.sender) to \(message.target)")
             return partition.record([position])
         }
-        switch content {
-        case .acquire(let step, let rule, let cost):
+        func acquire(_ step: String, _ rule: LimitRule, cost: UInt64, _ demand: LimitDemand?) {
+            let number = place.number + (place.flow == .limit ? LimitMessage.flowOffset : 0)
             update(message.target, recording: [position]) { queue, now in
-                let entry = LimitEntry(
-                    LimitEntry.ID(source: place.source, number: place.number), actor: message.actorID,
+                var entry = LimitEntry(
+                    LimitEntry.ID(source: place.source, number: number), actor: message.actorID,
                     address: message.sender, step: step, cost: cost, since: now)
+                entry.demand = demand
                 queue.acquire(entry, declaring: rule)
+            }
+        }
+        switch content {
+        case .acquire(let step, let rule, let cost): acquire(step, rule, cost: cost, nil)
+        case .demand(let step, let demand): acquire(step, demand.rule, cost: demand.costs.first ?? 1, demand)
+        case .redeclare(let number, let demand):
+            update(message.target, recording: [position]) { queue, now in
+                queue.redeclare(LimitEntry.ID(source: place.source, number: number), demand, at: now)
             }
         case .release(let number, let pause):
             update(message.target, recording: [position]) { queue, now in
@@ -72,7 +81,17 @@ final class Limiter {
         if case .action(_, let input) = request.request.operation {
             guard shard.store.formatVersion >= .v3 else { throw .upgradePending("a limit", needs: .v3) }
             let rule = input == .null ? nil : try LimitRule(document: input)
-            update(address) { queue, _ in if let rule { queue.override(with: rule) } else { queue.reset() } }
+            let body = XXH64.hash(input.bytes)
+            var (key, isRepeated) = (UInt64?.none, false)
+            if case .key(let text)? = request.request.identity, shard.store.formatVersion >= .v4 {
+                key = XXH64.hash(Array(text.utf8))
+            }
+            if let key { isRepeated = try queues[address]?.hasApplied(key: key, body: body) == true }
+            update(address) { queue, now in
+                guard !isRepeated else { return }
+                if let rule { queue.override(with: rule, at: now) } else { queue.reset(at: now) }
+                if let key { queue.remember(key: key, body: body, at: now) }
+            }
         }
         let queue = queues[address] ?? LimitQueue(key: address.limitKey)
         shard.replyToRead(request, with: .success(.document(queue.document(at: now, naming: 100))))

@@ -46,6 +46,8 @@ final class StepCapacity {
     /// Whether so many steps wait that a new one will not start soon.
     var hasLongQueue: Bool { waitingForLimit + waitingForNode > 2_000 }
 
+    var isBacklogFull: Bool { waitingForLimit + waitingForNode >= waitingMax }
+
     /// How many more child runs the backlog accepts.
     var roomForChildren: Int {
         isShortOfMemory ? 0 : waitingMax - waitingForLimit - waitingForNode - starts.starting

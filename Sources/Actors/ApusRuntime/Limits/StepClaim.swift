@@ -24,6 +24,10 @@ final class StepClaim {
     var ticket: RunCore.Ticket?
     /// When the claim was offered, in microseconds since 1970.
     var offeredAt: UInt64 = 0
+    /// Whether the claim is from an earlier epoch, and this node's code has not reached its step yet.
+    var isInherited: Bool = false
+    /// Whether other steps of the run wait for this claim to leave the backlog.
+    var hasFollowers: Bool = false
 
     init(_ record: ClaimRecord, sequence: UInt64, in partition: OwnedPartition) {
         (self.record, self.sequence, self.partition) = (record, sequence, partition)

@@ -17,6 +17,7 @@ final class StepClaims {
     private unowned let partition: OwnedPartition
     private let shard: Shard
     let capacity: StepCapacity
+    let inherited: InheritedClaims = InheritedClaims()
     private var byActor: [ActorID: [StepClaim]] = [:]
     /// The offered claims. May contain stale entries whose phase has changed.
     private var offered: [StepClaim] = []
@@ -39,7 +40,7 @@ final class StepClaims {
             nextSequence = try TurnOperation.itemNumber(item.id).countable("a claim's number")
             let claim = insert(try ClaimRecord.decode(item.body))
             switch claim.record.stage {
-            case .waiting: break
+            case .waiting: inherited.add(claim)
             case .ready: capacity.enqueue(claim)
             case .running: remove(claim)
             }
@@ -48,12 +49,14 @@ final class StepClaims {
 
     /// Continues the work that waited while the partition was not served.
     func resume() {
+        inherited.schedule(in: partition)
         if changes.count > 0 { capacity.unrecorded.append(partition) }
         if !offered.isEmpty { scheduleReview() }
         if !byActor.isEmpty { scheduleAudit() }
     }
 
     func end() {
+        inherited.removeAll()
         for claim in byActor.values.joined() { capacity.move(claim, to: .removed) }
         (byActor, offered, changes, audit) = ([:], [], ClaimChanges(), ClaimAudit())
     }
@@ -72,7 +75,12 @@ final class StepClaims {
             ClaimRecord(
                 limit == nil ? .ready : .waiting, actor: actor, address: address, step: step,
                 limit: limit?.key))
-        note(limit.map { .acquire($0.rule, cost: $0.cost) } ?? .store, of: claim)
+        let message: LimitMessage? = limit.map {
+            shard.store.formatVersion >= .v4
+                ? .demand(step: step, $0.demand)
+                : .acquire(step: step, rule: $0.demand.rule, cost: $0.demand.costs.first ?? 1)
+        }
+        note(message.map { .acquire($0) } ?? .store, of: claim)
         if limit == nil { capacity.enqueue(claim) } else if !isAuditScheduled { scheduleAudit() }
         return claim
     }
@@ -85,10 +93,30 @@ final class StepClaims {
         return claim
     }
 
+    /// Sends the limit of an inherited claim again, as this node's code declares it.
+    func confirm(_ claim: StepClaim, _ limit: StepLimit) {
+        guard exchange(&claim.isInherited, with: false), claim.phase == .waitingForLimit else { return }
+        guard shard.store.formatVersion < .v4 else { return note(.redeclare(limit.demand), of: claim) }
+        shard.upgradeWaitlist.add(until: .v4) {
+            if claim.phase == .waitingForLimit {
+                claim.partition.claims.note(.redeclare(limit.demand), of: claim)
+            }
+        }
+    }
+
+    private func resumeFollowers(of claim: StepClaim) {
+        guard exchange(&claim.hasFollowers, with: false) else { return }
+        shard.post {
+            guard let actor = claim.partition.actors[claim.record.actor] else { return }
+            actor.afterTurnOrUnload { if actor.lifecycle.isActive { actor.run.permits.resumeDeferred() } }
+        }
+    }
+
     /// Notes that an attempt uses an offered claim.
     func start(_ claim: StepClaim) {
         guard claim.record.limit != nil else { return remove(claim) }
         capacity.move(claim, to: .running)
+        resumeFollowers(of: claim)
         claim.record.stage = .running
         note(.store, of: claim)
     }
@@ -98,6 +126,7 @@ final class StepClaims {
     func remove(_ claim: StepClaim, pause: Duration? = nil) {
         guard claim.phase != .removed else { return }
         capacity.move(claim, to: .removed)
+        resumeFollowers(of: claim)
         byActor[claim.record.actor]?.removeAll { $0 === claim }
         if byActor[claim.record.actor]?.isEmpty == true { byActor[claim.record.actor] = nil }
         note(.remove(pauseMicros: UInt64(clamping: pause?.wholeMicroseconds ?? 0)), of: claim)
@@ -184,12 +213,15 @@ final class StepClaims {
         claim.phase == .offered && partition.isServing && !shard.isStopping
     }
 
+    func wake(for claim: StepClaim) {
+        guard partition.actors[claim.record.actor] == nil else { return }
+        partition.actors.wake(claim.record.actor)
+        partition.actors[claim.record.actor]?.runState.permits.wasWokenForStep = true
+    }
+
     private func deliver(_ claim: StepClaim) {
         guard isDeliverable(claim) else { return }
-        if partition.actors[claim.record.actor] == nil {
-            partition.actors.wake(claim.record.actor)
-            partition.actors[claim.record.actor]?.runState.permits.wasWokenForStep = true
-        }
+        wake(for: claim)
         guard isDeliverable(claim) else { return }
         guard let actor = partition.actors[claim.record.actor] else { return giveUp(claim) }
         guard actor.lifecycle.isActive, actor.turn == nil else {

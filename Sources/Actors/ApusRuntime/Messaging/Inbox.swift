@@ -20,7 +20,7 @@ final class Inbox {
     private enum DeliveryOutcome {
         /// The message's effect and stream position were recorded.
         case performed
-        /// The target queue is full, so the message stays in the sender's outbox.
+        /// The target queue or the backlog is full, so the message stays in the sender's outbox.
         case held
         /// The target actor is being unloaded or is running a turn.
         case busy(LiveActor)
@@ -72,7 +72,7 @@ final class Inbox {
                         return done(.unavailable)
                     }
                     shard.counters.messagesReceived += 1
-                    if batch.flow == .request { partition.countRequest(to: batch.messages[index].target) }
+                    if batch.flow != .answer { partition.countRequest(to: batch.messages[index].target) }
                 case .held: isHeld = true
                 case .failed: return done(.unavailable)
                 case .busy(let actor): return actor.afterTurnOrUnload { partition.inbox.receive(batch, done) }
@@ -141,6 +141,7 @@ final class Inbox {
     private func request(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
         let address = message.target
         let kind = try shard.kind(address)
+        if waitsForBacklog(message, place) { return .held }
         let missing = PendingWork(message)?.missingDeclaration(in: kind)
         switch message.content {
         case .call(let action, _)
@@ -166,6 +167,7 @@ final class Inbox {
             actor = try partition.actors.create(
                 address, input: nil, for: missing == nil ? message.operation.map(kind.names.resolve) : nil,
                 replacing: tombstone)
+            shard.live.capacity.starts.noteCreation(in: partition)
         }
         guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
         actor.parts.retention.noteUse(actor)
@@ -188,16 +190,32 @@ final class Inbox {
         return .performed
     }
 
-    /// Blocks the stream because the target queue is full. Throws once `fullQueueTimeout` has passed.
-    private func hold(_ message: ActorMessage, _ place: InboxPosition) throws(ActorError) -> DeliveryOutcome {
+    /// Whether a message would create an actor while the backlog is full. It is admitted after
+    /// `fullQueueTimeout`, because the backlog may depend on the messages behind it.
+    private func waitsForBacklog(_ message: ActorMessage, _ place: InboxPosition) -> Bool {
+        guard shard.live.capacity.roomForChildren <= 0 else { return false }
+        // The start of a child run waits in `DeferredStarts` instead.
+        if case .call(let action, _) = message.content,
+            ActorRequest.Operation.isForRuns(action) || action == ChildCall.action
+        {
+            return false
+        }
+        return !partition.calls.exists(message.target) && mayBlock(place)
+    }
+
+    /// Whether the message has blocked its stream for less than `fullQueueTimeout`.
+    private func mayBlock(_ place: InboxPosition) -> Bool {
         let now = shard.reading.monotonic
         guard let first = held[place.source], first.number == place.number else {
             held[place.source] = (place.number, now)
-            return .held
+            return true
         }
-        guard now - first.since >= UInt64(clamping: shard.settings.fullQueueTimeout.wholeMicroseconds) else {
-            return .held
-        }
+        return now - first.since < UInt64(clamping: shard.settings.fullQueueTimeout.wholeMicroseconds)
+    }
+
+    /// Blocks the stream because the target queue is full. Throws once `fullQueueTimeout` has passed.
+    private func hold(_ message: ActorMessage, _ place: InboxPosition) throws(ActorError) -> DeliveryOutcome {
+        if mayBlock(place) { return .held }
         guard case .send(let queue, _, _) = message.content else { return .failed }
         throw ActorError(
             .queueFull, "queue \"\(queue)\" stayed full for \(shard.settings.fullQueueTimeout)")

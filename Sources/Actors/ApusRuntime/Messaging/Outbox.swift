@@ -42,7 +42,9 @@ final class Outbox {
             let destination = shard.ring.partition(of: message.target)
             let (count, bytes) = wanted[destination] ?? (0, 0)
             wanted[destination] = (count + 1, bytes + message.byteCount)
-            guard core.hasRoom(for: count + 1, bytes + message.byteCount, to: destination) else {
+            let flow: MessageFlow =
+                message.target.isLimit && shard.store.formatVersion >= .v4 ? .limit : .request
+            guard core.hasRoom(for: count + 1, bytes + message.byteCount, to: destination, flow: flow) else {
                 throw .outboxFull(message.target)
             }
         }

@@ -110,7 +110,7 @@ final class StoredCalls {
         }
     }
 
-    private func exists(_ address: ActorAddress) -> Bool {
+    func exists(_ address: ActorAddress) -> Bool {
         partition.actors[address] != nil
             || (try? shard.store.actor(at: address, in: partition.id))?.isTombstone == false
     }

@@ -155,9 +155,19 @@ final class ActionPart: ActorPart, ActionOwner {
         return actions.flatMap(\.requests)
     }
 
-    var deadline: Timestamp? { running.first?.deadline }
+    /// The timeouts of the actions' calls to other actors.
+    var callTimeouts: [(call: OpenOperation<ActorReply>, at: Timestamp)] = []
+
+    var deadline: Timestamp? {
+        guard let first = callTimeouts.isEmpty ? nil : callTimeouts.lazy.map(\.at).min() else {
+            return running.first?.deadline
+        }
+        return min(first, running.first?.deadline ?? first)
+    }
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
+        for (call, due) in callTimeouts where due <= time { call.resume(.success(.timedOut)) }
+        callTimeouts.removeAll { $0.at <= time }
         for action in running where action.deadline <= time {
             let task = action.task
             fail(action, .actionTimedOut(action.name, after: "\(host.kind.options.actionTimeout)"), host)

@@ -27,6 +27,8 @@ final class AttributePart: ActorPart {
     @discardableResult
     func refresh(_ host: any TurnHost, hasNewState: Bool = false) -> Bool {
         let schema = host.kind.attributeSchema
+        // Deriving them again would trap, and block the action that repairs the state.
+        if record?.signature == schema.trapSignature, !hasNewState { return false }
         guard host.admission.version >= .v3,
             hasNewState || record?.signature != (schema.isEmpty ? nil : schema.signature)
         else {

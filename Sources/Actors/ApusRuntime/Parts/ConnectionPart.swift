@@ -149,7 +149,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
             else { break }
             var isTemporary = false
             let failed = { isTemporary = Self.isTemporary($0) }
-            let hook = host.turns.performHook("onDisconnect", failed: failed) {
+            let hook = host.turns.performHook("onDisconnect", isRepeatable: true, failed: failed) {
                 try hooks.disconnect(record, now: host.now)
             }
             guard !isTemporary else {
@@ -166,7 +166,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     /// Whether the hook failed for a reason that is not in its code, so that it must run again.
     private static func isTemporary(_ error: any Error) -> Bool {
-        (error as? DatabaseError)?.reason == .unavailable
+        (error as? DatabaseError)?.reason == .unavailable || ActorError.Code.outboxFull ~= error
     }
 
     func stop(with error: ActorError, _ host: any PartHost) {

@@ -10,6 +10,9 @@ final class OutboxPart: ActorPart {
     /// The undelivered messages; nil until they are read from storage, which most activations never need.
     private var returned: UndeliveredMessages? = UndeliveredMessages()
 
+    /// Whether `onWake` has sent messages in this activation.
+    var hasSentOnWake: Bool = false
+
     func restore(_ host: any PartHost) { returned = nil }
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {

@@ -59,7 +59,7 @@ struct TurnRunner {
     /// - Parameters:
     ///   - trace: the trace of the operation that causes the turn.
     ///   - others: the bytes that the caller adds to the record, besides the returned value.
-    ///   - mayExceedOutboxLimit: true if no caller could repeat the turn after `outbox.full`.
+    ///   - mayExceedOutboxLimit: !isRepeatable if no caller could repeat the turn after `outbox.full`.
     ///   - body: returns no effects if it only read.
     func perform<Value>(
         _ place: TurnSite, in trace: TraceContext? = nil, others: Int = 0,
@@ -100,14 +100,18 @@ struct TurnRunner {
     }
 
     /// Runs a lifecycle hook. No caller receives its error, so the error is logged and passed to `failed`.
+    /// - Parameter isRepeatable: whether the caller runs the hook again after `outbox.full`.
     func performHook(
-        _ name: String, in trace: TraceContext? = nil, failed: (any Error) -> Void = { _ in },
+        _ name: String, in trace: TraceContext? = nil, isRepeatable: Bool = false,
+        failed: (any Error) -> Void = { _ in },
         _ body: () throws -> TurnEffects
     ) -> RecordableTurn? {
         do {
             return try perform(.hook(name), in: trace, mayExceedOutboxLimit: true) { ((), try body()) }.turn
         } catch {
-            host.logger.error("\(name) of \(host.address) failed: \(error)")
+            if !isRepeatable || !(ActorError.Code.outboxFull ~= error) {
+                host.logger.error("\(name) of \(host.address) failed: \(error)")
+            }
             failed(error)
             return nil
         }

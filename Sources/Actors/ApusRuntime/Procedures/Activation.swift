@@ -203,6 +203,7 @@ struct Activation: ActorProcedure {
         let turn = parts.schedules.keepingDueTimes(actor) {
             actor.turns.performHook("onWake", failed: failed) { try actor.instance.wake(now: actor.now) }
         }
+        parts.outbox.hasSentOnWake = turn?.posts.isEmpty == false
         if let turn, !turn.isEmpty { actor.record(turn) {} }
     }
 

@@ -17,8 +17,23 @@ struct Deactivation: ActorProcedure {
     // MARK: Hibernation and handover
 
     /// Calls `onSleep`, records the run's waits, and unloads the actor (A5, W35).
-    func hibernate() {
-        let turn = actor.turns.performHook("onSleep") { try actor.instance.sleep(now: actor.now) }
+    ///
+    /// Unless it must leave, the actor stays in memory while the outbox has no room for its hooks' messages.
+    func hibernate(mustLeave: Bool = false) {
+        let mayStay = !mustLeave && !shard.live.capacity.isShortOfMemory
+        var stays = mayStay && parts.outbox.hasSentOnWake && actor.overflowTarget != nil
+        var turn: RecordableTurn?
+        if !stays {
+            let failed = { (error: any Error) in stays = mayStay && ActorError.Code.outboxFull ~= error }
+            turn = actor.turns.performHook("onSleep", isRepeatable: mayStay, failed: failed) {
+                try actor.instance.sleep(now: actor.now)
+            }
+        }
+        guard !stays else {
+            // The extra delay keeps a short idle timeout from repeating the hook constantly.
+            actor.lastActivity = (shard.reading.wall + .milliseconds(250)).rawValue
+            return actor.arm()
+        }
         if let turn, !turn.isEmpty { actor.record(turn) {} }
         // The hook may have destroyed the actor.
         guard actor.lifecycle.isActive else { return }
@@ -66,7 +81,7 @@ struct Deactivation: ActorProcedure {
         guard actor.lifecycle.isActive, actor.turn == nil else { return }
         parts.stop(with: .moved, actor)
         if actor.slot.queue.senderCount > 0 { moveSenders() }
-        hibernate()
+        hibernate(mustLeave: true)
     }
 
     /// Lets senders that wait for a reply continue at the next owner. A message without an identity gets one,
@@ -164,7 +179,7 @@ struct Deactivation: ActorProcedure {
         guard actor.lifecycle.isActive, !actor.isParked, parts.retention.lastUse == nil,
             !actor.slot.queue.isInUse, (try? parts.retention.isKept(actor)) == false
         else { return }
-        let turn = actor.turns.performHook("onDestroy") {
+        let turn = actor.turns.performHook("onDestroy", isRepeatable: true) {
             try actor.instance.destroy(now: actor.now, caller: nil)
         }
         // If the hook has failed, the next attempt follows after another period.

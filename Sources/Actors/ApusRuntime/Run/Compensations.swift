@@ -1,4 +1,5 @@
 import Apus
+import ApusActorCore
 import ApusBase
 import ApusWorkflowCore
 import Logging
@@ -160,7 +161,9 @@ struct Compensations {
             run.execution.replay()
             throw RunClosed()
         }
-        let request = StepRequest(compensating: step, in: scope, limit: limit, body)
+        var urgent = limit
+        urgent?.demand.isCompensation = true
+        let request = StepRequest(compensating: step, in: scope, limit: urgent, body)
         run.steps.start(request, at: node, run.state.core.history.recorded(at: node), continuation)
     }
 }

@@ -259,8 +259,9 @@ struct RunExecution {
                 host.report(.hookAwaitsUpgrade(error))
             }
         }
-        return host.turns.performHook(name, in: run.traces.trace(at: .root), failed: failed, hook)
-            ?? RecordableTurn()
+        let turn = host.turns.performHook(name, in: run.traces.trace(at: .root), failed: failed, hook)
+        if turn?.posts.isEmpty == false { run.outbox.noteHookMessages() }
+        return turn ?? RecordableTurn()
     }
 
     /// Stalls the run until compatible code is deployed (W7).

@@ -3,6 +3,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
+import DequeModule
 
 /// Makes each attempt wait for a slot of its limit and for the capacity of its node.
 ///
@@ -11,12 +12,16 @@ struct StepPermits {
     struct State {
         /// Whether the actor was loaded only to run a queued step.
         var wasWokenForStep = false
+        /// The steps without a claim that wait behind another step of the run, by limit key.
+        fileprivate var deferred: [ExactString: Deque<RunCore.Ticket>] = [:]
     }
 
     private enum Access {
         case granted(StepClaim?)
-        /// The step must wait. The claim is nil if the outbox was full, and the step then retries shortly.
-        case queued(StepClaim?)
+        case queued(StepClaim)
+        case outboxFull
+        /// The backlog is full, and already has a step of this run with the same limit key.
+        case deferred(key: ExactString)
     }
 
     let run: RunContext
@@ -58,11 +63,11 @@ struct StepPermits {
             if let claim { run.host.claims?.start(claim) }
             step.claim = claim
             if let move = run.state.core.admit(step.ticket, at: run.now) { run.steps.perform(move, of: step) }
-        case .queued(let claim):
+        case let access?:
             let goal = RunCore.Wait.Goal.permit(step: path, limit: limit?.key)
             _ = run.state.core.wait(
-                for: goal, at: step.request.scope, until: deadline(claim), as: step.ticket)
-            began(step.ticket, claim)
+                for: goal, at: step.request.scope, until: deadline(access), as: step.ticket)
+            began(step.ticket, access)
         }
     }
 
@@ -77,18 +82,17 @@ struct StepPermits {
             run.state.core.history.node(named: earlier, in: scope) == nil
         else { return call.succeed() }
         let path = Self.name(HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
-        guard case .queued(let claim) = try access(for: path, limit, ticket: nil) else {
-            return call.succeed()
-        }
+        let access = try access(for: path, limit, ticket: nil)
+        if case .granted = access { return call.succeed() }
         let wait = RunWaits.Wait(call: call) {
-            claim?.ticket = nil
+            if case .queued(let claim) = access { claim.ticket = nil }
             do { try reserve(limit, forStep: name, after: earlier, in: scope, call) } catch {
                 call.resume(.failure(error))
             }
         }
         began(
-            run.waits.add(.permit(step: path, limit: limit?.key), at: scope, until: deadline(claim), wait),
-            claim)
+            run.waits.add(.permit(step: path, limit: limit?.key), at: scope, until: deadline(access), wait),
+            access)
     }
 
     /// Truncates a path. A collision is harmless: it only swaps the queue positions of two steps of one run.
@@ -105,6 +109,7 @@ struct StepPermits {
                 ?? (claim.record.step == step && [limit?.key, nil].contains(claim.record.limit))
         }
         if let known, known.record.limit == limit?.key {
+            if let limit { claims.confirm(known, limit) }
             return known.phase == .offered ? .granted(known) : .queued(known)
         }
         // A claim without the step's limit has no slot: the limit is new, or has lost the request. It is
@@ -117,15 +122,49 @@ struct StepPermits {
             let error = ActorError.upgradePending("a step with a limit", needs: .v3)
             throw run.stall(error.stallReason, cause: error)
         }
-        return .queued(claims.add(step: step, limit, of: run.host.id, at: run.host.address))
+        if limit?.demand.costs.count ?? 0 > 1, run.host.formatVersion < .v4 {
+            let error = ActorError.upgradePending("a limit with several rates", needs: .v4)
+            throw run.stall(error.stallReason, cause: error)
+        }
+        let key = (limit?.key ?? "").exact
+        if followOwnClaim(for: key) { return .deferred(key: key) }
+        return claims.add(step: step, limit, of: run.host.id, at: run.host.address).map { .queued($0) }
+            ?? .outboxFull
     }
 
-    private func deadline(_ claim: StepClaim?) -> UInt64? {
-        claim == nil ? (run.now + .milliseconds(250)).rawValue : nil
+    /// If the backlog is full, asks a waiting claim of this run to call `resumeDeferred` when it leaves.
+    /// Only a claim with the same key qualifies, so that a blocked limit cannot delay the other branches.
+    private func followOwnClaim(for key: ExactString) -> Bool {
+        guard run.host.claims?.capacity.isBacklogFull == true,
+            let claim = ownClaims.first(where: {
+                $0.phase != .running && ($0.record.limit ?? "").exact == key
+            })
+        else { return false }
+        claim.hasFollowers = true
+        return true
     }
 
-    private func began(_ ticket: RunCore.Ticket, _ claim: StepClaim?) {
-        claim?.ticket = ticket
+    func resumeDeferred() {
+        for key in run.state.permits.deferred.keys.sorted() {
+            while !followOwnClaim(for: key), let ticket = run.state.permits.deferred[key]?.popFirst() {
+                if case .permit? = run.state.core.waits[ticket]?.goal { resume(ticket) }
+            }
+            if run.state.permits.deferred[key]?.isEmpty == true { run.state.permits.deferred[key] = nil }
+        }
+    }
+
+    private func deadline(_ access: Access) -> UInt64? {
+        switch access {
+        case .granted, .queued: nil
+        case .outboxFull: (run.now + .milliseconds(250)).rawValue
+        // This wakes the run if its node crashes between the removal of one claim and the addition of the next.
+        case .deferred: (run.now + .minutes(10)).rawValue
+        }
+    }
+
+    private func began(_ ticket: RunCore.Ticket, _ access: Access) {
+        if case .queued(let claim) = access { claim.ticket = ticket }
+        if case .deferred(let key) = access { run.state.permits.deferred[key, default: []].append(ticket) }
         // Store the wake time, so that a crash during the wait does not count as an interrupted attempt.
         run.host.recordWake(isLeaving: false) {}
         run.host.report(.waitBegan)

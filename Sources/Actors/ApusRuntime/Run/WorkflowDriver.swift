@@ -38,7 +38,7 @@ final class WorkflowDriver: RunDriver {
     /// Equivalent to `RunContext.operation`, with fewer closures, because steps are the hot path.
     @concurrent func step(_ request: StepRequest) async throws -> OperationResult {
         try await audit?.check(request.name, in: request.scope)
-        if request.commit != nil, run.outbox.isClosed {
+        if run.outbox.isClosed, request.commit != nil || run.outbox.holdsAllSteps {
             try await run.outbox.pass(request.name, in: request.scope)
         }
         return try await withUnsafeThrowingContinuation { continuation in

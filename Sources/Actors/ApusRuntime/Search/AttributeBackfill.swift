@@ -17,15 +17,22 @@ struct AttributeBackfill {
         var actor: StoredActor
         /// nil if the kind no longer has attributes.
         var record: [UInt8]?
+        var hasTrapped: Bool = false
     }
 
     private static let actorsPerBatch = 256
     private static let bytesPerBatch = 1 << 20
-    /// Each trap costs a thread, so the backfill of a kind stops after this many.
-    private static let trapsMax = 3
+    /// Each trap costs a thread, so the backfill of a kind stops after this many. The actors are marked, so
+    /// the next process continues behind them.
+    private static let trapsMax: Int = 500
+    /// A hang counts as this many traps, because its thread also uses a processor.
+    private static let hangWeight: Int = 200
+    /// Marked actors are tried again, in case the code was corrected, until this many have trapped again.
+    private static let repeatedTrapsMax: Int = 3
 
     private let shards: [Shard]
     private var traps: [String: Int] = [:]
+    private var repeatedTraps: [String: Int] = [:]
     private var store: any HostStore { shards[0].store }
     private var logger: Logger { shards[0].logger }
 
@@ -72,13 +79,29 @@ struct AttributeBackfill {
             try outdatedActors(in: partition)
         }
         for (kind, actors) in outdated {
+            let marked = try await Thread.run(name: "apus-backfill") { [self] in
+                let range = IndexRange.signature(kind.attributeSchema.trapSignature, of: kind.name)
+                return Set(try store.index(of: partition).postings(in: range).map(\.actor))
+            }
             var rest = actors[...]
-            while !rest.isEmpty, traps[kind.name, default: 0] < Self.trapsMax {
+            while traps[kind.name, default: 0] < Self.trapsMax {
+                if !marked.isEmpty, repeatedTraps[kind.name, default: 0] >= Self.repeatedTrapsMax {
+                    rest.removeAll(where: marked.contains)
+                }
+                guard !rest.isEmpty else { break }
+                let trapCount = apus_guests_trap_count()
                 let batch = try await Thread.run(name: "apus-backfill") { [self, rest] in
                     try derive(rest, of: kind, in: partition)
                 }
                 rest = rest.dropFirst(batch.count)
-                if let blamedActor = batch.blamedActor { noteTrap(of: blamedActor) }
+                if let blamed = batch.derived.last, blamed.hasTrapped {
+                    let (isHang, isRepeated) = (
+                        apus_guests_trap_count() == trapCount, marked.contains(blamed.actor.id)
+                    )
+                    let weight = isHang ? Self.hangWeight : 1
+                    if isRepeated { repeatedTraps[kind.name, default: 0] += weight }
+                    noteTrap(of: blamed.actor.address, weight: weight)
+                }
                 // Waiting for the state store keeps the backfill from building up a backlog.
                 let isWritten = try await PartitionVisit.run(in: [partition], of: shards) { owned in
                     if owned.isServing { for derived in batch.derived { Self.write(derived, to: owned) } }
@@ -107,11 +130,10 @@ struct AttributeBackfill {
     }
 
     /// Derives the attributes of one batch of actors.
-    /// - Returns: the attributes, the number of actors handled, and the actor whose code trapped or hung, if
-    ///   any.
+    /// - Returns: the attributes and the number of actors handled. The batch ends with a trap or a hang.
     private func derive(
         _ actors: ArraySlice<ActorID>, of kind: any ActorKindDefinition, in partition: PartitionID
-    ) throws -> (derived: [Derived], count: Int, blamedActor: ActorAddress?) {
+    ) throws -> (derived: [Derived], count: Int) {
         var (loaded, count, bytes) = ([(actor: StoredActor, count: Int)](), 0, 0)
         for id in actors.prefix(Self.actorsPerBatch) where bytes < Self.bytesPerBatch {
             count += 1
@@ -133,17 +155,19 @@ struct AttributeBackfill {
         }
         _ = apus_guests_install() ? GuardedCall.run(within: kind.options.turnTimeout, work) : work()
         let results = progress.results.withLock { $0 }
-        let blamedActor = loaded.dropFirst(results.count).first
-        return (results.compactMap { $0 }, blamedActor?.count ?? count, blamedActor?.actor.address)
+        let derived = results.compactMap { $0 }
+        guard let blamed = loaded.dropFirst(results.count).first else { return (derived, count) }
+        let mark = AttributeRecord(signature: kind.attributeSchema.trapSignature, attributes: []).encoded()
+        return (derived + [Derived(actor: blamed.actor, record: mark, hasTrapped: true)], blamed.count)
     }
 
     private final class Progress: Sendable {
         let results = Mutex<[Derived?]>([])
     }
 
-    private mutating func noteTrap(of actor: ActorAddress) {
-        traps[actor.kind.name, default: 0] += 1
-        let wasAbandoned = traps[actor.kind.name] == Self.trapsMax
+    private mutating func noteTrap(of actor: ActorAddress, weight: Int) {
+        traps[actor.kind.name, default: 0] += weight
+        let wasAbandoned = traps[actor.kind.name, default: 0] >= Self.trapsMax
         logger.error(
             """
             the code that derives the search attributes of \(actor) trapped or timed out\
@@ -157,7 +181,9 @@ struct AttributeBackfill {
             // An actor that leaves memory may have been loaded before the format version was raised.
             return actor.afterTurnOrUnload {
                 guard actor.lifecycle.isActive else { return write(derived, to: owned) }
-                if !actor.isParked, actor.parts.attributes.refresh(actor) { actor.record([]) {} }
+                guard !actor.isParked, !derived.hasTrapped else { return }
+                let isSafe = actor.instance.encodedState == derived.actor.state
+                if actor.parts.attributes.refresh(actor, hasNewState: isSafe) { actor.record([]) {} }
             }
         }
         // If the state has changed since it was read, that turn has stored the attributes.

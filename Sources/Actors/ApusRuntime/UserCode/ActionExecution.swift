@@ -112,8 +112,11 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             guard !actor.lifecycle.isLost, !action.isOver else { return call.lose() }
             // A stream has no deadline, so each of its calls gets the full timeout.
             let limit = action.stream == nil ? action.deadline : actor.now + actor.kind.options.actionTimeout
-            let end = timeout.map { actor.now + $0 } ?? limit
-            let (now, deadline) = (actor.now.rawValue, min(end, limit).rawValue)
+            let (now, deadline) = (actor.now.rawValue, limit.rawValue)
+            if let timeout {
+                actor.parts.actions.callTimeouts.append((call, actor.now + timeout))
+                actor.deadlinesChanged()
+            }
             var request = ActorRequest(
                 target: outgoing.target, operation: .action(outgoing.action, input: Payload(outgoing.input)),
                 timeLeftMillis: deadline > now ? (deadline - now) / 1_000 : 0)
@@ -121,9 +124,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
             let executor = actor.shard.executor
             actor.shard.ask(request) { result in
                 executor.perform {
-                    if end < limit, case .failure(let error) = result, error.is(.deadlineExceeded) {
-                        return call.resume(.success(.timedOut))
-                    }
+                    actor.parts.actions.callTimeouts.removeAll { $0.call === call }
                     call.resume(result.mapError { $0 })
                 }
             }

@@ -5,6 +5,8 @@ package struct LimitDocument: WireDocument {
     package var rate: UInt64?
     package var periodSeconds: Double?
     package var rateUsed: UInt64?
+    /// The rates after the first one.
+    package var otherRates: [Rule]?
     package var declared: Rule = Rule()
     package var override: Rule?
     package var pausedUntil: Instant?
@@ -18,6 +20,8 @@ package struct LimitDocument: WireDocument {
         package var concurrency: UInt64?
         package var rate: UInt64?
         package var periodSeconds: Double?
+        package var rateUsed: UInt64?
+        package var otherRates: [Rule]?
         package init() {}
     }
 

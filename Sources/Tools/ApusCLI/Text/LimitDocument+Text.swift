@@ -8,13 +8,16 @@ extension LimitDocument.Rule {
             return unit.map { "\(Int(seconds / $0.0))\($0.1)" } ?? "\(seconds)s"
         }
         let parts = [concurrency.map { "\($0) at once" }, rate.map { "\($0) per \(period ?? "")" }]
-        return parts.compactMap { $0 }.joined(separator: ", ")
+        return (parts.compactMap { $0 } + (otherRates ?? []).map(\.text)).joined(separator: ", ")
     }
 }
 
 extension LimitDocument {
     private var rule: String {
-        Rule { ($0.concurrency, $0.rate, $0.periodSeconds) = (concurrency, rate, periodSeconds) }.text
+        Rule {
+            ($0.concurrency, $0.rate, $0.periodSeconds) = (concurrency, rate, periodSeconds)
+            $0.otherRates = otherRates
+        }.text
     }
 
     package static func table(of limits: [LimitDocument]) -> [String] {
@@ -41,6 +44,7 @@ extension LimitDocument {
                 "declared  \(declared.text.isEmpty ? "no step has used this key yet" : declared.text)")
         }
         if let rateUsed, let rate { lines.append("rate      \(rateUsed) of \(rate) used") }
+        lines += (otherRates ?? []).map { "rate      \($0.rateUsed ?? 0) of \($0.text) used" }
         if let pausedUntil { lines.append("paused    until \(Phrases.time(pausedUntil)), by a Retry-After") }
         lines += ["running   \(used)", "waiting   \(waiting)"]
         for (title, steps) in [("HOLDER", holders[...]), ("NEXT", next.prefix(10))] where !steps.isEmpty {

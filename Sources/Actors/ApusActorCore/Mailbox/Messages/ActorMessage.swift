@@ -46,6 +46,11 @@ package struct ActorMessage: Hashable, Sendable {
         }
     }
 
+    package var flow: MessageFlow {
+        if case .call(LimitMessage.flowAction, _) = content, target.isLimit { return .limit }
+        return isAnswer ? .answer : .request
+    }
+
     /// The approximate size in storage.
     package var byteCount: Int { 512 + contentByteCount + (encodedTrace?.count ?? 0) }
 

@@ -7,6 +7,8 @@ package enum MessageFlow: UInt8, CaseIterable, Comparable, Sendable {
     case request = 1
     /// Responses and returned messages.
     case answer = 2
+    /// Requests to limits, which must not wait behind a full queue. Requires format version 4.
+    case limit = 3
 
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
@@ -74,7 +76,7 @@ package struct MessageBatch: Hashable, Sendable {
         var messages: [ActorMessage] = []
         for _ in 0..<count {
             let message = try ActorMessage.decode(try reader.blob())
-            guard message.isAnswer == (flow == .answer) else {
+            guard message.flow == flow else {
                 throw .invalid("a message is in the stream for the opposite direction")
             }
             messages.append(message)

@@ -101,7 +101,7 @@ package struct OutboxCore: Sendable {
                 throw .invalid("message \(number) of a stream follows message \(state.last)")
             }
             let message = try ActorMessage.decode(value)
-            guard message.isAnswer == (stream.flow == .answer) else {
+            guard message.flow == stream.flow else {
                 throw .invalid("a message is in the stream for the opposite direction")
             }
             state.entries.append(Entry(message: message, position: .zero))
@@ -125,7 +125,7 @@ package struct OutboxCore: Sendable {
     package mutating func post(
         _ message: ActorMessage, to destination: PartitionID, at position: LogPosition
     ) -> (number: UInt64, operation: TurnOperation) {
-        let stream = Stream(destination: destination, flow: message.isAnswer ? .answer : .request)
+        let stream = Stream(destination: destination, flow: message.flow)
         var state = streams.removeValue(forKey: stream) ?? State()
         state.entries.append(Entry(message: message, position: position))
         state.bytes += message.byteCount

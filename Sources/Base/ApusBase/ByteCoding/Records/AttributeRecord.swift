@@ -104,6 +104,9 @@ package struct AttributeSchema: Hashable, Sendable {
             || record.signature == AttributeSchema(attributes.filter { record.contains($0.name) }).signature
     }
 
+    /// Marks an actor for which these declarations trap. The actor counts as not indexed.
+    package var trapSignature: UInt64 { ~signature }
+
     package var isEmpty: Bool { attributes.isEmpty }
 
     package subscript(name: String) -> Attribute? { attributes.first { $0.name == name } }

@@ -1,0 +1,44 @@
+import ApusActorCore
+import ApusBase
+import DequeModule
+
+/// Replays the runs that waited for a limit when the epoch began, because a deploy may have changed the limit.
+///
+/// Most epochs begin without a deploy, so only a few runs wake each second until one drops its claim.
+final class InheritedClaims {
+    private static let batchSizes: ClosedRange<Int> = 2...64
+    private static let intervalMicros: UInt64 = 1_000_000
+
+    private var pending: Deque<StepClaim> = []
+    private var batch: [StepClaim] = []
+
+    func add(_ claim: StepClaim) {
+        claim.isInherited = true
+        pending.append(claim)
+    }
+
+    func removeAll() { (pending, batch) = ([], []) }
+
+    func schedule(in partition: OwnedPartition) {
+        guard !pending.isEmpty else { return }
+        partition.timers.schedule(
+            ComponentTimer.inheritedClaims.id, at: partition.shard.reading.wall.rawValue + Self.intervalMicros
+        )
+    }
+
+    func wakeNext(in partition: OwnedPartition) {
+        let hasChanged = batch.contains { $0.isInherited && $0.phase == .removed }
+        let size = hasChanged ? min(2 * batch.count, Self.batchSizes.upperBound) : Self.batchSizes.lowerBound
+        batch = []
+        while batch.count < size, let claim = pending.popFirst() {
+            guard claim.isInherited, claim.phase == .waitingForLimit else { continue }
+            batch.append(claim)
+            // One job for each actor, because its code may trap.
+            partition.shard.post {
+                guard partition.isServing, !partition.shard.isStopping else { return }
+                partition.claims.wake(for: claim)
+            }
+        }
+        schedule(in: partition)
+    }
+}
