@@ -14,12 +14,14 @@ extension RunFailure: ActorErrorWrapper {
             error.is(.runFailed) || error.is(.runCancelled)
         else { return nil }
         let type = error.metadata["type"] ?? "cancelled"
-        self.init(.run, type: type, message: String(error.message.trimmingPrefix("\(type): ")))
+        self.init(
+            .run, type: type, message: String(error.message.trimmingPrefix("\(type): ")),
+            wasCancelled: error.is(.runCancelled))
     }
 
     package var wrappedError: ActorError? {
         guard subject == .run else { return nil }
-        return type == "cancelled"
+        return wasCancelled
             ? ActorError(.runCancelled, message)
             : ActorError(.runFailed, "\(type): \(message)", metadata: ["type": type])
     }

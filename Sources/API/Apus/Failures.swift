@@ -134,7 +134,11 @@ public struct RunFailure: Error, Hashable, Sendable, CustomStringConvertible {
     /// The error message.
     public var message: String
 
-    package init(_ subject: Subject, type: String, message: String) {
+    /// Whether an awaited run was cancelled instead of failing.
+    public let wasCancelled: Bool
+
+    package init(_ subject: Subject, type: String, message: String, wasCancelled: Bool = false) {
+        self.wasCancelled = wasCancelled
         self.subject = subject
         self.type = type
         self.message = message

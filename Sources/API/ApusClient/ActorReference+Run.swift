@@ -31,11 +31,10 @@ extension ActorReference {
                     // Only a caller that may describe the actor learns who cancelled the run.
                     let failure = try? await connection.describe(address)["run"]?["failure"]
                     let message = failure?["message"]?.string ?? error.message
-                    throw RunFailure(.run, type: failure?["type"]?.string ?? "cancelled", message: message)
-                case .runFailed:
-                    let type = error.metadata["type"] ?? "failed"
                     throw RunFailure(
-                        .run, type: type, message: String(error.message.trimmingPrefix(type + ": ")))
+                        .run, type: failure?["type"]?.string ?? "cancelled", message: message,
+                        wasCancelled: true)
+                case .runFailed: throw RunFailure(error) ?? error
                 case .actorDestroyed: throw ActorError.notFound(address)
                 // An early release lacks the operation, and a token may be able to follow but not to call.
                 case .actionNotFound, .upgradePending: return try await observeEnd()
@@ -55,7 +54,9 @@ extension ActorReference {
                 guard run.hasEnded else { continue }
                 guard run.hasFailed else { return json["output"] ?? .null }
                 let message = run.failure?.message ?? "the run was cancelled"
-                throw RunFailure(.run, type: run.failure?.type ?? run.status, message: message)
+                throw RunFailure(
+                    .run, type: run.failure?.type ?? run.status, message: message,
+                    wasCancelled: run.status == "cancelled")
             }
         } catch let error as ClientError { throw error.unwrapped }
         throw ClientError.closed

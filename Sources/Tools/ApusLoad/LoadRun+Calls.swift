@@ -58,7 +58,7 @@ extension LoadRun {
             let response = try await connection.request(
                 try address("verifyTeller", transfer.number % Self.tellers), "orders",
                 Payload("{\(members),\"from\":\(transfer.from),\"isSent\":\(isSent)}"),
-                timeout: settings.timeout)
+                within: settings.timeout)
             guard let response else { return .unknown("no response within \(settings.timeout)") }
             isPaid = try response.members()["isPaid"]
         }

@@ -65,7 +65,7 @@ private struct Stripped: DurableActor {
 
 private struct Sender: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
-        try await workflow.turn("send") { $0.send("sent", to: \.mail, of: \Original.ticket, key: "a") }
+        try await workflow.turn("send") { $0.send("sent", to: \.mail, of: \Original.ticket, "a") }
         _ = try await workflow.call("call", \Original.ticket, "a") { $0.escalate("called") }
     }
 }

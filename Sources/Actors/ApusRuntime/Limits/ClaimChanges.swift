@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusProtocol
 import DequeModule
 
 /// Unrecorded changes to a partition's claims, and the messages that they send to limits.

@@ -1,4 +1,5 @@
 import ApusBase
+import ApusProtocol
 
 /// A message from one actor to another, or the response to such a message (W60).
 package struct ActorMessage: Hashable, Sendable {
