@@ -42,3 +42,11 @@ extension ActionContext {
         try PayloadCoding.decode(Output.self, from: try await driver.call(OutgoingCall(call, of: target)))
     }
 }
+
+/// An event of the agent library that the node's metrics count.
+package enum CountedEvent: Sendable { case answerCompleted, answerFailed, approvalRequested }
+
+extension Turn {
+    /// Counts an event, unless the turn fails.
+    package mutating func count(_ event: CountedEvent) { effects.countedEvents.append(event) }
+}

@@ -235,6 +235,7 @@ package struct TurnEffects: Sendable {
     package var schedules: [ScheduleChange] = []
     package var streams: [StreamChange] = []
     package var connections: [ConnectionChange] = []
+    package var countedEvents: [CountedEvent] = []
     /// Applies the turn's changes to the actor's `memory`. Call it when the turn can no longer fail.
     package var keepMemory: (@Sendable () -> Void)?
     package var destroys = false

@@ -91,6 +91,13 @@ extension ActorHost {
             ("apus_requests_total", "Requests to actors, from clients and other nodes.", total.requests),
             ("apus_step_attempts_total", "Step attempts started.", total.steps),
             ("apus_step_failures_total", "Step attempts that failed.", total.stepFailures),
+            ("apus_agent_answers_completed_total", "Answers that agents completed.", total.answersCompleted),
+            ("apus_agent_answers_failed_total", "Answers of agents that failed.", total.answersFailed),
+            (
+                "apus_agent_approvals_requested_total", "Tool calls that needed approval.",
+                total.approvalsRequested
+            ),
+            ("apus_dead_letters_total", "Messages moved to a dead-letter queue.", total.deadLetters),
             (
                 "apus_actors_quarantined_total",
                 "Actors quarantined because their code repeatedly trapped or blocked a thread.",

@@ -359,6 +359,10 @@ extension HostCounters {
         firings += other.firings
         steps += other.steps
         stepFailures += other.stepFailures
+        answersCompleted += other.answersCompleted
+        answersFailed += other.answersFailed
+        approvalsRequested += other.approvalsRequested
+        deadLetters += other.deadLetters
         repliesRepeated += other.repliesRepeated
         runsEnded += other.runsEnded
         runsFailed += other.runsFailed

@@ -102,6 +102,10 @@ struct HostCounters: Sendable {
     var firings: UInt64 = 0
     var steps: UInt64 = 0
     var stepFailures: UInt64 = 0
+    var answersCompleted: UInt64 = 0
+    var answersFailed: UInt64 = 0
+    var approvalsRequested: UInt64 = 0
+    var deadLetters: UInt64 = 0
     var repliesRepeated: UInt64 = 0
     var runsEnded: UInt64 = 0
     var runsFailed: UInt64 = 0

@@ -180,6 +180,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             let isAllowed = place < reply.treatments.count
             let state: ToolUse.State =
                 !isAllowed ? .failed : reply.treatments[place].needsApproval ? .awaitingApproval : .running
+            if state == .awaitingApproval { turn.count(.approvalRequested) }
             let output = isAllowed ? nil : "Not run: \(omission)."
             try turn.db.execute(
                 """

@@ -213,6 +213,7 @@ extension Turn {
             UPDATE agent_exchanges SET status = \(status), error = \(error), finish_reason = \(reason)
             WHERE number = \(row.number)
             """)
+        if status != .stopped { count(status == .failed ? .answerFailed : .answerCompleted) }
         finish(row.step.stream)
     }
 }

@@ -101,9 +101,11 @@ extension Turn where Definition: ChatAgent {
 }
 
 extension ToolUse {
-    /// The arguments as a structure, or as text if `JSON.parse` would change their values.
+    /// The arguments as a structure, or as text if `JSON.parse` would show an approver other values.
     var uiInput: RawJSON {
-        guard let json = Self.structure(in: arguments), !json.isAmbiguous, !Self.hasLongNumber(json) else {
+        guard let json = Self.structure(in: arguments), !json.isAmbiguous,
+            state != .awaitingApproval || !Self.hasLongNumber(json)
+        else {
             return .string(arguments)
         }
         return json

@@ -27,5 +27,13 @@ final class EventPart: ActorPart {
             turn.operations.append(.put(.event, id: kept.id, kept.value))
             turn.operations += kept.deleted.map { .delete(.event, id: $0) }
         }
+        guard !effects.countedEvents.isEmpty else { return }
+        for event in effects.countedEvents {
+            switch event {
+            case .answerCompleted: host.count(\.answersCompleted)
+            case .answerFailed: host.count(\.answersFailed)
+            case .approvalRequested: host.count(\.approvalsRequested)
+            }
+        }
     }
 }

@@ -389,6 +389,7 @@ final class QueuePart: ActorPart {
         if mailbox.count(in: queue) == rules.capacity {
             host.logger.warning("dead-letter queue \"\(queue)\" of \(host.address) exceeds its capacity")
         }
+        host.count(\.deadLetters)
         // Ignore the capacity: the message was already acknowledged and must not be lost.
         rules.capacity = .max
         let letter = OutgoingMessage(
