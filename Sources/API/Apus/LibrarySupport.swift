@@ -39,7 +39,8 @@ extension ActionContext {
 
     /// Calls an action of the actor at an address.
     package func call<Output>(_ call: ActionCall<Output>, at target: ActorAddress) async throws -> Output {
-        try PayloadCoding.decode(Output.self, from: try await driver.call(OutgoingCall(call, of: target)))
+        let output = try await driver.call(OutgoingCall(call, of: target), within: nil)
+        return try PayloadCoding.decode(Output.self, from: output ?? [])
     }
 }
 
