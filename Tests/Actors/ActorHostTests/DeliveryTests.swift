@@ -18,12 +18,13 @@ struct DeliveryTests {
         let clock = ManualClock()
 
         init(
-            holds: Bool, idle: Duration = .seconds(1_000_000_000),
+            holds: Bool, idle: Duration = .seconds(1_000_000_000), registry: (any Registry)? = nil,
             _ script: @escaping LabActor.Script = { _, _ in }
         ) throws {
             store = NodeStore(base, holds: holds)
+            let registry: any Registry = registry ?? Lab(EffectLog(), script)
             host = ActorHost(
-                kinds: try RegistryReader.kinds(of: Lab(EffectLog(), script)), store: store, clock: clock,
+                kinds: try RegistryReader.kinds(of: registry), store: store, clock: clock,
                 settings: HostSettings(shards: 2, idleOverride: idle),
                 logger: quietLogger()
             ) { _ in }
@@ -174,6 +175,42 @@ struct DeliveryTests {
         node.host.retryMessages(to: try node.partition("e"))
         try await node.until("all have come") { try await node.describe("e").contains(#""many":4098"#) }
         try await node.until("the run ends") { try await node.describe("a").contains(#""completed""#) }
+        node.host.abandon()
+    }
+
+    private struct Sleepers: Registry {
+        struct Sleeper: DurableActor {
+            struct Queues: Declarations { let many = Queue<Int>(capacity: 10_000) }
+            struct Actions: Declarations { let ping = Action<Int, Int> { _, number in number } }
+            let log: EffectLog
+
+            func onSleep(_ turn: inout Turn<Self>) {
+                guard turn.key.parts == ["a"] else { return }
+                log.note("sleep")
+                for number in 0..<1_024 { turn.send(number, to: \.many, of: \Sleepers.lab, "e") }
+            }
+
+            func run(_ workflow: inout Workflow<Self>) async throws {
+                try await workflow.sleep("nap", for: .days(9))
+            }
+        }
+        let lab: Sleeper = Sleeper(log: EffectLog())
+    }
+
+    @Test("An actor stays awake while the outbox has no room for the messages of onSleep")
+    func fullOutboxOnSleep() async throws {
+        let registry = Sleepers()
+        let node = try Node(holds: false, idle: .seconds(1), registry: registry)
+        node.take(try node.partition("a"))
+        for _ in 0..<4 {
+            _ = try await node.act("a", "ping", 0)
+            try await node.until("a hibernates") { try await node.describe("a").contains(#""awake":false"#) }
+        }
+        _ = try await node.act("a", "ping", 0)
+        try await node.until("the hook is repeated") { registry.lab.log.names.count > 5 }
+        node.take(try node.partition("e"))
+        node.host.retryMessages(to: try node.partition("e"))
+        try await node.until("all have come") { try await node.describe("e").contains(#""many":5120"#) }
         node.host.abandon()
     }
 

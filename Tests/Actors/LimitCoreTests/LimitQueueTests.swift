@@ -29,6 +29,14 @@ private struct Harness {
     }
 
     @discardableResult
+    mutating func acquire(_ number: UInt64, _ demand: LimitDemand) throws -> [UInt64] {
+        var entry = try Self.entry(number, since: now)
+        entry.demand = demand
+        queue.acquire(entry, declaring: demand.rule)
+        return advance()
+    }
+
+    @discardableResult
     mutating func release(_ number: UInt64, pauseSeconds: UInt64 = 0) -> [UInt64] {
         queue.release(Self.id(number), pauseMicros: pauseSeconds * 1_000_000, at: now)
         return advance()
@@ -54,6 +62,46 @@ private struct Harness {
 
 private func rate(_ count: UInt64, perSeconds seconds: UInt64) -> LimitRule {
     LimitRule(rate: .init(count: count, periodMicros: seconds * 1_000_000))
+}
+
+private func demand(
+    _ concurrency: UInt64?, _ rates: (count: UInt64, seconds: UInt64, cost: UInt64)...
+) -> LimitDemand {
+    var demand = LimitDemand(concurrency: concurrency)
+    for rate in rates {
+        demand.add(.init(count: rate.count, periodMicros: rate.seconds * 1_000_000), cost: rate.cost)
+    }
+    return demand
+}
+
+/// A reference model that keeps every grant. Its periods are below 64 s and its times are whole seconds, so
+/// the buckets of `LimitQueue` are exact.
+private struct Model {
+    typealias Step = (number: UInt64, demand: LimitDemand)
+    var declared: LimitRule = LimitRule()
+    var override: LimitRule = LimitRule()
+    var waiting: [Step] = []
+    var holders: [Step] = []
+    var grants: [(time: UInt64, costs: [UInt64])] = []
+
+    mutating func advance(at now: UInt64) -> [UInt64] {
+        var (granted, rates) = ([UInt64](), declared.rates)
+        if let rate = override.rate { rates[rate.periodMicros == rates[1].periodMicros ? 1 : 0] = rate }
+        let isDeclared = (waiting + holders).contains { $0.demand.rule.concurrency != nil }
+        let slots = override.concurrency ?? (isDeclared ? declared.concurrency : nil) ?? .max
+        while holders.count < slots, let step = waiting.first(where: \.demand.isCompensation) ?? waiting.first
+        {
+            for (index, rate) in rates.enumerated() {
+                let used = grants.filter { $0.time + rate.periodMicros > now }.map { $0.costs[index] }
+                if used.reduce(step.demand.costs[index], +) > rate.count { return granted }
+            }
+            waiting.removeAll { $0.number == step.number }
+            holders.append(step)
+            grants.append((now, step.demand.costs))
+            granted.append(step.number)
+        }
+        return granted
+    }
 }
 
 @Suite struct LimitQueueTests {
@@ -229,5 +277,107 @@ private func rate(_ count: UInt64, perSeconds seconds: UInt64) -> LimitRule {
         ])
     func invalidOverridesAreRejected(text: String) {
         #expect(throws: ActorError.self) { try LimitRule(document: Payload(text)) }
+    }
+
+    @Test(
+        "Grants equal those of a reference model while the settings change",
+        arguments: 1...10 as ClosedRange<UInt64>)
+    func referenceModel(seed: UInt64) throws {
+        var (random, limit, model) = (SplitMix64(seed: seed), Harness(), Model())
+        func pick(_ values: UInt64...) -> UInt64 { values[Int(random.next() % UInt64(values.count))] }
+        for number in 1...400 as ClosedRange<UInt64> {
+            var next = demand(
+                pick(0, 1) == 0 ? nil : pick(2, 4), (pick(4, 8), 10, pick(1, 3)),
+                (pick(9, 30), 40, pick(1, 4)))
+            next.isCompensation = pick(0, 0, 0, 1) == 1
+            var grants: [UInt64] = []
+            switch number == 1 ? 0 : random.next() % 12 {
+            case 0...2:
+                model.declared = next.rule.falling(backTo: model.declared)
+                model.waiting.append((number, next))
+                grants = try limit.acquire(number, next)
+            case 3...5:
+                guard let step = model.holders.popLast() ?? model.waiting.popLast() else { break }
+                grants = limit.release(step.number)
+            case 6:
+                let rule =
+                    pick(0, 1) == 0
+                    ? LimitRule(concurrency: pick(0, 6)) : rate(pick(0, 5, 50), perSeconds: pick(2, 10, 40))
+                model.override = rule.falling(backTo: model.override)
+                limit.queue.override(with: rule, at: limit.now)
+            case 7:
+                model.override = LimitRule()
+                limit.queue.reset(at: limit.now)
+            case 8:
+                guard let step = model.waiting.first else { break }
+                next.isCompensation = step.demand.isCompensation
+                if next != step.demand { model.declared = next.rule.falling(backTo: model.declared) }
+                model.waiting[0].demand = next
+                limit.queue.redeclare(Harness.id(step.number), next, at: limit.now)
+            case 9: try limit.reload()
+            default: limit.now += pick(1, 3, 9) * 1_000_000
+            }
+            // An audit repeats the grants of holders.
+            grants = (grants + limit.advance()).filter { !model.holders.map(\.number).contains($0) }
+            try #require(grants == model.advance(at: limit.now), "operation \(number)")
+        }
+        #expect(model.grants.count > 20)
+    }
+
+    @Test("A changed rate cancels the debt of a costly step, but still counts its cost", arguments: 0..<3)
+    func changedRateCancelsDebt(change: Int) throws {
+        var limit = Harness()
+        let declared = demand(nil, (change == 0 ? 2_500 : 2, 1, 1_000))
+        if change == 0 { limit.queue.override(with: rate(2, perSeconds: 1), at: limit.now) }
+        #expect(try (1...4).flatMap { try limit.acquire($0, declared) } == [1])
+        switch change {
+        case 0: limit.queue.reset(at: limit.now)
+        case 1: limit.queue.override(with: rate(2_500, perSeconds: 1), at: limit.now)
+        default: limit.queue.redeclare(Harness.id(2), demand(nil, (2_500, 1, 1_000)), at: limit.now)
+        }
+        #expect([limit.advance(), limit.advance(seconds: 1)] == [[2], [3, 4]])
+    }
+
+    @Test("A long period counts the grants of a short override without slowing it down")
+    func shortOverride() throws {
+        var limit = Harness()
+        limit.queue.override(with: rate(1, perSeconds: 1), at: limit.now)
+        for number in 1...200 as ClosedRange<UInt64> {
+            try #require(try limit.acquire(number, demand(nil, (201, 3_600, 1))) == [number])
+            limit.release(number)
+            limit.advance(seconds: 1)
+        }
+        try limit.reload()
+        limit.queue.reset(at: limit.now)
+        #expect(try [201, 202].flatMap { try limit.acquire($0, demand(nil, (201, 3_600, 1))) } == [201])
+    }
+
+    @Test("A rate delays steps only while one declares it, and keeps its usage meanwhile")
+    func undeclaredRate() throws {
+        var limit = Harness()
+        try limit.acquire(1, demand(nil, (1, 60, 1)))
+        #expect(try limit.acquire(2, demand(5)) == [])
+        #expect(limit.release(1) == [2])
+        #expect(try limit.acquire(3, demand(nil, (1, 60, 1))) == [])
+    }
+
+    @Test("The encodings of format version 4 match the golden bytes")
+    func goldenBytesOfVersion4() throws {
+        var (limit, demand) = (Harness(), LimitDemand())
+        for count: UInt64 in [8, 9] { demand.add(.init(count: count, periodMicros: 1_000), cost: count - 6) }
+        let rule: [UInt8] = [0, 2, 8, 0xE8, 7, 9, 0xE8, 7]
+        let tail: [UInt8] = rule + [2, 3, 0]
+        let messages: [(LimitMessage, [UInt8])] = [
+            (.demand(step: "a", demand), [1, 4, 1, 97]), (.redeclare(number: 9, demand), [1, 5, 9]),
+        ]
+        for (message, head) in messages {
+            #expect(message.encoded() == head + tail)
+            #expect(try LimitMessage.decode(head + tail) == message)
+        }
+        limit.now = 5
+        try limit.acquire(4, demand)
+        let header: [[UInt8]] = [[2], rule, [0, 0, 0, 1, 5, 0, 2, 1, 5, 0, 3, 0]]
+        let holder: [UInt8] = [2, 1, 0, 1, 4, 7, 3, 106, 111, 98, 1, 1, 52, 3, 97, 115, 107, 1, 5] + tail
+        #expect(Set(limit.stored.values) == [Array(header.joined()), holder])
     }
 }

@@ -144,4 +144,13 @@ struct MailboxCoreTests {
     }
 
     private func id(_ number: UInt8) -> [UInt8] { [1, 0x65, 0, 0, 0, 0, 0, 0, 0, number] }
+
+    @Test("Overdue messages keep the order of their due times", arguments: ["a", "b"])
+    func overdue(otherQueue: String) {
+        var mailbox = MailboxCore()
+        for (queue, due) in [("a", 0), ("a", 30), (otherQueue, 10), ("a", 20), ("a", 0)] {
+            _ = mailbox.enqueue([], to: queue, capacity: 9, at: 1, requester: nil, visibleAt: UInt64(due))
+        }
+        #expect(mailbox.take(from: ["a", "b"], upTo: 9, at: 40).map(\.number) == [1, 3, 4, 2, 5])
+    }
 }

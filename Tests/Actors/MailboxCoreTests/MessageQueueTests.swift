@@ -73,6 +73,7 @@ import Testing
         func any(_ range: ClosedRange<UInt64>) -> UInt64 { .random(in: range, using: &random) }
         for _ in 0..<200 {
             var (queue, model) = (MessageQueue(), [QueuedMessage]())
+            var places: [UInt64] = [0, 0]
             for now in UInt64(20)..<80 {
                 switch any(0...7) {
                 case 0:
@@ -82,8 +83,10 @@ import Testing
                     model.removeAll { $0.availableAt < time }
                 case 1:
                     queue.show(at: now)
-                    for index in model.indices where 1...now ~= model[index].visibleAt {
-                        model[index].reveal()
+                    let due = model.indices.filter { 1...now ~= model[$0].visibleAt }
+                    for index in due.sorted(by: { model[$0].visibleAt < model[$1].visibleAt }) {
+                        let priority = Int(model[index].priority)
+                        model[index].reveal(after: &places[priority])
                     }
                 case 2 where !model.isEmpty: queue.remove(model.remove(at: Int(any(0...99)) % model.count))
                 case 3: if let taken = queue.popFirst() { model.removeAll { $0 == taken } }

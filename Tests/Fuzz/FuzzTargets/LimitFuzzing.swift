@@ -34,7 +34,17 @@ extension FuzzTarget {
 
     private static let limitRule = LimitRule(concurrency: 1, rate: .init(count: 10, periodMicros: 1_000_000))
 
+    private static let limitDemand: LimitDemand = {
+        var demand = LimitDemand(concurrency: 1)
+        for period: UInt64 in [1_000_000, 60_000_000] {
+            demand.add(.init(count: 10, periodMicros: period), cost: 2)
+        }
+        return demand
+    }()
+
     private static let limitMessages: [[UInt8]] = [
+        LimitMessage.demand(step: "ask", limitDemand).encoded(),
+        LimitMessage.redeclare(number: 300, limitDemand).encoded(),
         LimitMessage.acquire(step: "ask", rule: limitRule, cost: 3).encoded(),
         LimitMessage.release(number: 300, pauseMicros: 1_000).encoded(),
         LimitMessage.check(number: 300).encoded(),
@@ -54,6 +64,8 @@ extension FuzzTarget {
             queue.acquire(
                 LimitEntry(id, actor: .partition, address: limitUser, step: "ask", cost: 2, since: 5),
                 declaring: limitRule)
+            queue.remember(key: number, body: 1, at: 5)
+            if number == 2 { queue.redeclare(id, limitDemand, at: 5) }
             return queue.advance(at: 5) { _ in true }.operations
         }.compactMap { if case .ofPartition(.put(_, let id, let value)) = $0 { (id, value) } else { nil } }
     }()

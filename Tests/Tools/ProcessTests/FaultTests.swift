@@ -106,6 +106,7 @@ extension ProcessTests {
                     (["serve", "--listen", "nowhere"], [:], "listen"),
                     (["serve", "--idle-seconds", "-1"], [:], "idle-seconds"),
                     (["bake"], [:], "bake"),
+                    (["--shards", "2", "--shards=3"], [:], "only once"),
                     ([], ["APUS_LISTEN": "127.0.0.1:99999"], "APUS_LISTEN"),
                     ([], ["APUS_LOG": "loud"], "APUS_LOG"),
                     (["serve", "--mesh", "127.0.0.1:1", "--journal-mib", "0"], [:], "journal-mib"),

@@ -40,10 +40,10 @@ package struct LimitHeader: Hashable, Sendable {
         zip(rule.rates, countedRates).map { max($0.periodMicros, $1.periodMicros) }
     }
 
-    /// When nothing in the header matters any more, apart from an override; 0 if that is already so.
+    /// When the usage and the pause have ended, or else the receipts; 0 if there are none.
     var end: UInt64 {
-        zip(windows, retentionMicros).map { $0.end(after: $1) }.reduce(
-            max(pausedUntil, receipts.last?.expiresAt ?? 0), max)
+        let end = zip(windows, retentionMicros).map { $0.end(after: $1) }.reduce(pausedUntil, max)
+        return end > 0 ? end : receipts.last?.expiresAt ?? 0
     }
 
     /// Changes the settings. Each rate keeps its usage, and a changed rate loses its debt.

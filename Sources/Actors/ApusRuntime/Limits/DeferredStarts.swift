@@ -4,8 +4,8 @@ import DequeModule
 
 /// The starts of child runs that wait for room in a shard's backlog, in order of arrival.
 ///
-/// A start is a stored call, so it survives failovers and does not block its stream, which also carries the
-/// releases that shorten the backlog. Its parent waits for the response and hibernates.
+/// A start is a stored call, so it survives failovers and does not block its stream.
+/// Its parent waits for the response and hibernates.
 final class DeferredStarts {
     private typealias Call = (message: ActorMessage, place: InboxPosition)
 

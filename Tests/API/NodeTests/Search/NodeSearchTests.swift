@@ -54,6 +54,21 @@ private struct Payment: DurableActor {
     }
 }
 
+/// A later release, whose new attributes trap or cannot be indexed for some states.
+private struct RatedInvoice: DurableActor {
+    typealias State = Account
+    struct Actions: Declarations { let set = Action<Account, NoOutput> { $0.state = $1 } }
+    struct SearchAttributes: Declarations {
+        let customer = SearchAttribute(\.customer)
+        let total = SearchAttribute { $0.total }
+        let tier = SearchAttribute { $0.tier }
+        let tags = SearchAttribute { $0.tags }
+        let size = SearchAttribute { UInt64.max - UInt64($0.total) }
+        let ratio = SearchAttribute { $0.total == 1 ? nil : 1 / Double($0.total) }
+    }
+}
+
+private struct Rated: Registry { let invoice = RatedInvoice() }
 private struct Before: Registry { let invoice = PlainInvoice() }
 private struct Billing: Registry { let invoice = Invoice(), payment = Payment() }
 
@@ -195,6 +210,9 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
             ("?kind=payment&attr.total=1", "declare no SearchAttributes"),
             ("?attr.total.near=1", "comparison"),
             ("?sort=attr.tags", "several values"), ("?sort=created&after=invoice/a", "same sort order"),
+            ("?errorType=", "not empty"), ("?kind=", "not empty"), ("?attr.customer.gte=", "not empty"),
+            ("?limit=1&limit=2", "only once"),
+            ("?attr.customer=" + String(repeating: "a", count: 509), "are indexed"),
             ("?prefix=", "not empty"), ("?step=a&step=b", "only once"),
             ("/count?group=colour", "cannot group"),
             ("/count?sort=key", "unknown parameter"), ("?createdAfter=yesterday", "a time such as"),
@@ -223,6 +241,50 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
         try await withNode(Billing()) { (_, node) async throws in
             #expect(try await keys("attr.customer=ada", node) == ["a", "c"])
             #expect(try await eventually { try await keys("attr.customer=bob", node) == ["b"] })
+        }
+    }
+
+    @Test("A value that is not indexed exactly matches no other value")
+    func unknownValues() async throws {
+        try await withNode(Billing()) { client, _ in
+            for total in 0..<4 { try await client.invoice("\(total)").set(Account(total: total)) }
+            try await client.invoice("3").steer(.park(reason: ""))
+        }
+        try await withNode(Rated()) { (client, node) async throws in
+            #expect(try await eventually { try await keys("attr.size.gt=0", node) == ["0", "1", "2"] })
+            for query in ["missing=attr.ratio", "attr.ratio="] {
+                #expect(try await keys(query, node) == ["1"])
+            }
+            #expect(try await keys("attr.total=3", node) == ["3"])
+            #expect(try await keys("q=\(Int64.max)", node).isEmpty)
+            for condition in [
+                AttributeCondition("size", Int64.max), .init("total", UInt64.max),
+                .init("ratio", 1 << 53 + 1), .init("customer", ""),
+            ] {
+                await #expect(throws: ActorError.self) {
+                    try await client.invoice.steer(
+                        .park(reason: ""), where: ActorFilter(attributes: [condition]))
+                }
+            }
+        }
+    }
+
+    @Test("The backfill skips actors for which an attribute traps, and an action can repair them")
+    func trappingAttribute() async {
+        // Trapped threads never end, so the nodes run in a process of their own.
+        await #expect(processExitsWith: .success) { try await NodeSearchTests().backfillWithTraps() }
+    }
+
+    func backfillWithTraps() async throws {
+        try await withNode(Billing()) { client, _ in
+            for total in -8..<8 { try await client.invoice("\(total)").set(Account(total: total)) }
+        }
+        try await withNode(Rated()) { (client, node) async throws in
+            for query in ["attr.size.gt=0", "attr.tier=basic"] {
+                try #require(try await eventually { try await keys(query, node).count == 8 })
+            }
+            try await client.invoice("-1").set(Account(total: 1))
+            try #require(try await keys("attr.total=1", node) == ["-1", "1"])
         }
     }
 

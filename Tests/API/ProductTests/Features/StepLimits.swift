@@ -89,7 +89,10 @@ struct StepLimits: Feature {
         guard case .job(let id) = operation else { return 0 }
         let key = limitKey(of: workflow.key.parts[0])
         _ = try await workflow.forEach("limited", over: [0, 1, 2]) { branch, index in
-            try await branch.step("call", limit: .concurrency(key, 2), timeout: nil) {
+            // The rates never bind, but their windows must survive every operation.
+            let limit = StepLimit.concurrency(key, 2).rate(1_000, per: .seconds(1)).rate(
+                9_000, per: .hours(1))
+            return try await branch.step("call", limit: limit, timeout: nil) {
                 try await services.call(key, 10 * id + index)
             }
         }

@@ -125,6 +125,45 @@ import WorkflowTrials
         }
     }
 
+    @Test("A message that creates an actor waits for room in the backlog")
+    func creatingMessage() async throws {
+        try await live(oneCall) { node in
+            try await saturate(node, queueing: ["b", "c", "d", "f"])
+            _ = try await node.call("lab", "b", "tell", "1")
+            try await node.hibernate("b")
+            #expect(try await node.refusal("lab", "e", .describe) == "actor.not_found")
+            service.finish()
+            try await node.until("e has run") {
+                node.clock.advance(by: .milliseconds(50))
+                return service.calls.contains("e")
+            }
+            return true
+        }
+    }
+
+    @Test("The branches of a fan-out enter a full backlog one at a time", arguments: [false, true])
+    func fanOut(hibernates: Bool) async throws {
+        try await live { workflow, log in
+            try await workflow.forEach("all", over: Array(0..<12)) { branch, item in
+                try await branch.step("call", limit: .concurrency(item < 11 ? "api" : "free", 1)) {
+                    log.note("\(item)")
+                }
+            }
+        } _: { node in
+            node.configure { $0.waitingStepsMax = 2 }
+            node.crash()
+            try await node.override(#"{"concurrency":0}"#)
+            try await node.create("a")
+            try await node.until("the other limit has granted") { node.effects.names == ["11"] }
+            if hibernates { try await node.hibernate("a") }
+            try await node.expectQueue("| a a")
+            try await node.override("null")
+            try await node.expect("a", "completed")
+            #expect(node.effects.names.count == 12)
+            return true
+        }
+    }
+
     @Test("The backlog survives a crash without counting attempts")
     func theBacklogSurvivesACrashWithoutCountingAttempts() async throws {
         try await live(oneCall) { node in

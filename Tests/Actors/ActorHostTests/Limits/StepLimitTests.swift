@@ -358,4 +358,64 @@ import WorkflowTrials
             return true
         }
     }
+
+    @Test(
+        "A deploy applies a changed or removed limit to hibernated runs",
+        arguments: [
+            nil, StepLimit.concurrency("api", 5), .concurrency("other", 1), .rate("api", 9, per: .days(300)),
+        ], [FormatVersion.v3, .current])
+    func changedLimit(limit: StepLimit?, version: FormatVersion) async throws {
+        func script(_ limit: StepLimit?) -> LabActor.Script {
+            { workflow, _ in try await workflow.step("call", limit: limit) {} }
+        }
+        try await live(script(.rate("api", 1, per: .days(300)))) { node in
+            node.store.formatVersion = version
+            try await node.create("a")
+            try await node.expect("a", "completed")
+            try await node.arrive("b", "c")
+            for key in ["b", "c"] { try await node.hibernate(key) }
+            node.store.formatVersion = .current
+            try node.deploy(Lab(node.effects, script(limit)))
+            try await node.until("the queue is empty") {
+                node.clock.advance(by: .milliseconds(100))
+                return try await node.queue() == "|"
+            }
+            for key in ["b", "c"] { try await node.expect(key, "completed") }
+            return true
+        }
+    }
+
+    @Test("A full queue does not delay limits")
+    func fullQueue() async throws {
+        try await live { workflow, _ in
+            guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
+            try await workflow.turn("fill") {
+                for _ in 0..<6 { $0.send("job", to: \.jobs, of: \Lab.lab, "e") }
+            }
+            for key in 0..<20 { try await workflow.step("call-\(key)", limit: .concurrency("\(key)", 1)) {} }
+        } _: { node in
+            try await node.create("a")
+            try await node.expect("a", "completed")
+            return true
+        }
+    }
+
+    @Test("A repeated command with an idempotency key does not undo a later reset")
+    func repeatedCommand() async throws {
+        try await live(oneCall) { node in
+            func set(_ count: Int) async throws -> String? {
+                let body = Payload(#"{"concurrency":\#(count)}"#)
+                return try await node.refusal(
+                    ActorAddress.limitKind, "api", .action("override", input: body), as: .key("k"))
+            }
+            #expect(try await set(0) == nil)
+            try await node.override("null")
+            node.crash()
+            #expect(try await set(0) == nil)
+            #expect(try await set(2)?.contains("reused") == true)
+            try await node.arrive("a")
+            #expect(try await node.queue() == "a |")
+            return true
+        }
+    }
 }

@@ -23,7 +23,7 @@ test("a filter's text stays text in the query", async () => {
     attributes: { due: { lt: new Date(0) }, customer: ["ü", 2n ** 60n] },
   })
   assert.deepEqual([...requests[0].url.searchParams], [
-    ["error", "a+b&kind=x 100%"], ["step", ""], ["attr.due.lt", "1970-01-01T00:00:00.000Z"],
+    ["error", "a+b&kind=x 100%"], ["missing", "step"], ["attr.due.lt", "1970-01-01T00:00:00.000Z"],
     ["attr.customer.eq", "ü"], ["attr.customer.eq", "1152921504606846976"],
   ])
   assert.equal(requests[0].headers.authorization, "Bearer t")
