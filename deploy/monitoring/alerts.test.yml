@@ -201,3 +201,36 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: apus, instance: "a:7420" }
             exp_annotations: { summary: "timers of a:7420 are more than 30 seconds late" }
+  - name: the continuous backup fails after 20 minutes, and a node without it joins
+    interval: 1m
+    input_series:
+      - { series: 'apus_backup_lag_seconds{job="apus", instance="a:7420"}', values: 1x20 60+60x130 }
+      - { series: 'apus_backup_gaps_total{job="apus", instance="a:7420"}', values: 0x20 1x130 }
+      - { series: 'apus_backup_failures_total{job="apus", instance="a:7420"}', values: 0x20 1+1x130 }
+      - { series: 'apus_backup_last_success_timestamp_seconds{job="apus", instance="a:7420"}', values: 1x150 }
+      - { series: 'apus_backup_last_success_timestamp_seconds{job="apus", instance="b:7420"}', values: _x20 0x130 }
+    alert_rule_test:
+      - { eval_time: 19m, alertname: ApusBackupLag }
+      - { eval_time: 19m, alertname: ApusBackupIncomplete }
+      - { eval_time: 90m, alertname: ApusBackupGap }
+      - { eval_time: 90m, alertname: ApusBackupFailing }
+      - eval_time: 25m
+        alertname: ApusBackupLag
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "the continuous backup of a:7420 is more than 30 seconds behind" }
+      - eval_time: 25m
+        alertname: ApusBackupGap
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "the continuous backup of a:7420 has a new gap" }
+      - eval_time: 145m
+        alertname: ApusBackupFailing
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: apus, instance: "a:7420" }
+            exp_annotations: { summary: "the continuous backup of a:7420 keeps failing" }
+      - eval_time: 40m
+        alertname: ApusBackupIncomplete
+        exp_alerts:
+          - exp_labels: { severity: page, job: apus }
+            exp_annotations: { summary: "some nodes run without --backup-to" }

@@ -116,3 +116,27 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "the last backup of {{ $labels.instance }} is older than two days"
+      - alert: ApusBackupLag
+        expr: apus_backup_lag_seconds > 30
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "the continuous backup of {{ $labels.instance }} is more than 30 seconds behind"
+      - alert: ApusBackupGap
+        # A node can find a gap before its first scrape.
+        expr: apus_backup_gaps_total > 0 unless apus_backup_gaps_total == apus_backup_gaps_total offset 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "the continuous backup of {{ $labels.instance }} has a new gap"
+      - alert: ApusBackupFailing
+        expr: increase(apus_backup_failures_total[70m]) > 0
+        for: 2h
+        labels: { severity: ticket }
+        annotations:
+          summary: "the continuous backup of {{ $labels.instance }} keeps failing"
+      - alert: ApusBackupIncomplete
+        expr: count by (job) (apus_backup_lag_seconds) < count by (job) (apus_backup_last_success_timestamp_seconds)
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "some nodes run without --backup-to"

@@ -1,3 +1,4 @@
+import ApusBackup
 import ApusBase
 import ApusProtocol
 import ApusRuntime
@@ -86,9 +87,13 @@ final class BenchNode: Sendable {
     let node: Node
     let directory: String
 
-    init(directory: String? = nil, idle: Duration? = nil, polls: Bool = true) async throws {
+    init(
+        directory: String? = nil, idle: Duration? = nil, polls: Bool = true,
+        backup: ContinuousBackup.Settings? = nil
+    ) async throws {
         let path = directory ?? Self.freshDirectory()
         var configuration = NodeConfiguration(dataDirectory: path, port: 0)
+        configuration.backup = backup
         configuration.settings.idleOverride = idle
         // Poll by default, as `serve` does on a multiprocessor.
         configuration.settings.polls = polls && Bench.setting("BENCH_POLLING") != 0

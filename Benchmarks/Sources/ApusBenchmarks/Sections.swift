@@ -12,7 +12,7 @@ enum Sections {
         ("limits", limits), ("backlog", backlog), ("failover", failover),
         ("large-database", largeDatabase), ("search", search), ("attributes", attributes),
         ("mesh", MeshSections.all), ("cluster", cluster), ("catchup", catchUp), ("agents", agents),
-        ("writes", writes), ("growth", Growth.all),
+        ("writes", writes), ("shipping", shipping), ("growth", Growth.all),
     ]
 
     @Sendable static func sequential() async throws -> [BenchResult] {

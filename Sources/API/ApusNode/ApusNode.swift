@@ -68,6 +68,7 @@ public enum ApusNode {
         try command.capacity.apply(to: &configuration.settings)
         configuration.formatVersion = try command.upgrades.formatVersion
         configuration.diskReserveBytes = try command.disk.reserveBytes
+        configuration.backup = try command.backup.settings()
         configuration.gateway.origins = try command.origins
         configuration.mcpKinds = command.mcp
         configuration.gateway.servesInspector = !command.noInspector

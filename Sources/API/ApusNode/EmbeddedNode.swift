@@ -43,6 +43,13 @@ extension ApusNode {
         /// The memory that the whole process may use. The node sizes its limits to fit, and rejects new
         /// actors at 90% of it. By default, an embedded node does not watch the process's memory.
         public var memoryBytesMax: Int?
+        /// The folder or `s3://BUCKET/PREFIX` to which the node backs up every change. The S3 settings come from
+        /// the environment.
+        public var backupLocation: String?
+        /// A file with the key that encrypts the backup.
+        public var backupKeyFile: String?
+        /// How far back the backup can be restored.
+        public var backupRetention: Duration = .seconds(7 * 86_400)
         /// The time that `stop` waits for pending requests.
         public var stopTimeout: Duration = .seconds(10)
         /// Whether a trap in an actor's code fails only that actor, instead of crashing the process.
@@ -104,6 +111,7 @@ extension ApusNode {
                 certificate: $0.certificate,
                 key: $0.key, isOnlyPort: true)
         }
+        node.backup = try BackupOptions.settings(of: configuration)
         node.mcpKinds = configuration.mcpKinds
         node.gateway.servesInspector = configuration.servesInspector
         node.gateway.origins = try BrowserOrigins(allowing: configuration.allowedOrigins)

@@ -59,6 +59,8 @@ struct ServeCommand: ParsableCommand {
 
     @OptionGroup(title: "Upgrades") var upgrades: UpgradeOptions
 
+    @OptionGroup(title: "Continuous backup") var backup: BackupOptions
+
     @OptionGroup(title: "Disk") var disk: DiskOptions
 
     @OptionGroup(title: "Threads") var threads: ThreadOptions

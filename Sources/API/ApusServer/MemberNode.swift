@@ -1,4 +1,5 @@
 import Apus
+import ApusBackup
 import ApusBase
 import ApusCluster
 import ApusClusterCore
@@ -30,6 +31,7 @@ package final class MemberNode: Sendable {
     private let phase = Mutex<Phase>(.stopped)
     private let peerSaver = Mutex<Task<Void, Never>?>(nil)
     private let startedHost = Mutex<ActorHost?>(nil)
+    private let startedBackup: Mutex<ContinuousBackup?> = Mutex(nil)
 
     private struct Settings: Sendable {
         var configuration: NodeConfiguration
@@ -50,6 +52,9 @@ package final class MemberNode: Sendable {
 
     /// The host of this node's actors, for tests; nil until the node is a member.
     package var host: ActorHost? { startedHost.withLock { $0 } }
+
+    /// The continuous backup, if the node has one and is a member.
+    package var backup: ContinuousBackup? { startedBackup.withLock { $0 } }
 
     /// The traffic counters since this process started, or nil until it is a member.
     package var traffic: MemberTraffic? {
@@ -140,6 +145,7 @@ package final class MemberNode: Sendable {
         let isStopped = phase.withLock { phase in
             if case .stopped = phase { return true }
             phase = .member(member)
+            backup?.start { [maps = member.control.maps] in (maps.map?.access, maps.map?.settings.document) }
             return false
         }
         guard !isStopped else { return await member.stop() }
@@ -169,17 +175,23 @@ package final class MemberNode: Sendable {
         member.formats = membership.constants.formats
         member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings
+        // A restore creates a new authority key, and a renewal keeps the key.
+        let backup = settings.configuration.continuousBackup(
+            of: store, origin: membership.credentials.authorities.first?.publicKeyDigest ?? [],
+            logger: settings.logger)
+        startedBackup.withLock { $0 = backup }
         return try await ClusterMember.start(
             member, store: store, logger: settings.logger,
             makeHost: { driver, carrier in
                 let host = ActorHost(
-                    kinds: settings.kinds, store: driver, clock: settings.configuration.clock,
+                    kinds: settings.kinds, store: TappedStore.wrapping(driver, for: backup),
+                    clock: settings.configuration.clock,
                     settings: settings.configuration.settings, carrier: carrier, logger: settings.logger,
                     onFailure: { settings.onFailure(.member(.store($0))) })
                 startedHost.withLock { $0 = host }
                 backups.begin(
                     NodeBackups(
-                        host, store, directory.path, access: access,
+                        host, store, directory.path, access: access, continuous: backup,
                         meshExpiry: { [weak directory] in
                             directory?.membership.map { Double($0.certificateExpiry.rawValue) / 1e6 }
                         }))
@@ -208,6 +220,8 @@ package final class MemberNode: Sendable {
     /// Stops gracefully: hands over its partitions, drains pending requests, stops all actors and leaves the
     /// mesh.
     package func stop() async {
+        // If all nodes are stopping, the next owners may have no time to ship this node's records.
+        await backup?.flush(within: settings.configuration.backupTimeout)
         let end = ContinuousClock.now + settings.configuration.stopTimeout
         gateway.beginDeparture()
         if case .member(let member) = phase.withLock({ $0 }) {
@@ -222,6 +236,7 @@ package final class MemberNode: Sendable {
             await gateway.awaitDeparture(within: end - .now)
         }
         await gateway.stop(within: settings.configuration.stopTimeout)
+        await backup?.flush(within: settings.configuration.backupTimeout)
         await endMembership()?.stop()
     }
 
@@ -238,6 +253,7 @@ package final class MemberNode: Sendable {
             defer { phase = .stopped }
             return phase
         }
+        backup?.stop()
         switch last {
         case .waiting(let task): task.cancel()
         case .member(let member): return member

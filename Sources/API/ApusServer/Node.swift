@@ -1,4 +1,5 @@
 import Apus
+import ApusBackup
 import ApusBase
 import ApusClusterCore
 import ApusGateway
@@ -26,6 +27,8 @@ package struct NodeConfiguration: Sendable {
     package var formatVersion = FormatVersion.current
     /// The free disk space below which the node rejects new data; nil for the default.
     package var diskReserveBytes: Int?
+    /// The continuous backup, if the node has one.
+    package var backup: ContinuousBackup.Settings?
     /// The kinds whose operations are MCP tools at `/mcp`; `*` selects all.
     package var mcpKinds: [String] = []
     /// The clock of actors and their timers. Tests replace it to control time.
@@ -88,9 +91,10 @@ extension NodeConfiguration {
 /// cluster is configured. It is thread-safe.
 package final class Node: Sendable {
     package let host: ActorHost
+    package let backup: ContinuousBackup?
     private let gateway: ClientGateway
     private let store: PartitionStore
-    private let stopTimeout: Duration
+    private let configuration: NodeConfiguration
 
     /// The number of journal group commits since startup. Each commit is one fsync.
     package var journalCommits: UInt64 { store.commitCount }
@@ -106,11 +110,15 @@ package final class Node: Sendable {
     /// The port with TLS, if there is one.
     package var securePort: Int? { gateway.securePort }
 
-    private init(host: ActorHost, gateway: ClientGateway, store: PartitionStore, stopTimeout: Duration) {
+    private init(
+        host: ActorHost, gateway: ClientGateway, store: PartitionStore, backup: ContinuousBackup?,
+        configuration: NodeConfiguration
+    ) {
         self.host = host
         self.store = store
         self.gateway = gateway
-        self.stopTimeout = stopTimeout
+        self.backup = backup
+        self.configuration = configuration
     }
 
     /// Opens and recovers the data directory, and starts serving.
@@ -130,20 +138,28 @@ package final class Node: Sendable {
         storage.polls = configuration.settings.polls
         storage.formatVersion = configuration.formatVersion
         storage.diskReserveBytes = configuration.diskReserveBytes
+        storage.indexesJournal = configuration.backup != nil
         let store = try PartitionStore.open(storage)
+        let backup = configuration.continuousBackup(
+            of: store, origin: Array("\(store.identity.store)".utf8), logger: logger)
         let host = ActorHost(
-            kinds: kinds, store: SingleNodeStore(store, unmarkedVersion: configuration.formatVersion),
+            kinds: kinds,
+            store: TappedStore.wrapping(
+                SingleNodeStore(store, unmarkedVersion: configuration.formatVersion), for: backup),
             clock: configuration.clock, settings: configuration.settings, logger: logger, onFailure: onFailure
         )
         do {
             await host.ready()
             let access = try AccessFile(directory: configuration.dataDirectory)
-            let backups = NodeBackups(host, store, configuration.dataDirectory, access: access)
+            let backups = NodeBackups(
+                host, store, configuration.dataDirectory, access: access, continuous: backup)
             let gateway = try await ClientGateway.start(
                 service: host, access: access, backups: backups, host: configuration.host,
                 port: configuration.port,
                 configuration: try configuration.clientGateway(kinds, logger), logger: logger)
-            return Node(host: host, gateway: gateway, store: store, stopTimeout: configuration.stopTimeout)
+            backup?.start { (access.table, nil) }
+            return Node(
+                host: host, gateway: gateway, store: store, backup: backup, configuration: configuration)
         } catch {
             try? await host.stop()
             throw error
@@ -155,12 +171,15 @@ package final class Node: Sendable {
 
     /// Stops gracefully: drains pending requests, stops all actors and closes the store.
     package func stop() async throws {
-        await gateway.stop(within: stopTimeout)
+        await gateway.stop(within: configuration.stopTimeout)
+        await backup?.flush(within: configuration.backupTimeout)
+        backup?.stop()
         try await host.stop()
     }
 
     /// Simulates a crash for tests: actors are not saved and pending requests get no response.
     package func abandon() async {
+        backup?.stop()
         host.abandon()
         await gateway.stop(within: .zero)
         try? store.close()

@@ -1,3 +1,4 @@
+import ApusBackup
 import ApusBase
 import ApusGateway
 import ApusProtocol
@@ -37,19 +38,21 @@ final class NodeBackups: BackupSource {
 
     private let directory: String
     private let access: any TokenRegistry
+    private let continuous: ContinuousBackup?
     /// Returns the expiry of the mesh certificate, in seconds since 1970.
     private let meshExpiry: @Sendable () -> Double?
 
     init(
         _ host: ActorHost, _ store: PartitionStore, _ directory: String, access: any TokenRegistry,
+        continuous: ContinuousBackup? = nil,
         meshExpiry: @escaping @Sendable () -> Double? = { nil }
     ) {
         (self.host, self.store, self.directory, self.meshExpiry) = (host, store, directory, meshExpiry)
-        self.access = access
+        (self.access, self.continuous) = (access, continuous)
     }
 
     func metrics() -> [NodeMetric] {
-        StoreMetrics(store: store, directory: directory).all()
+        StoreMetrics(store: store, directory: directory, continuous: continuous).all()
             + (meshExpiry().map { [.certificateExpiry("mesh", $0)] } ?? [])
     }
 

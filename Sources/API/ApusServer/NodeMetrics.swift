@@ -1,3 +1,4 @@
+import ApusBackup
 import ApusProtocol
 import ApusStorage
 import Foundation
@@ -6,6 +7,7 @@ import Foundation
 struct StoreMetrics: Sendable {
     let store: PartitionStore
     let directory: String
+    let continuous: ContinuousBackup?
 
     func all() -> [NodeMetric] {
         var metrics = [
@@ -41,8 +43,8 @@ struct StoreMetrics: Sendable {
             NodeMetric(
                 "apus_backup_last_success_timestamp_seconds", .gauge,
                 "Time of this node's last successful backup, as a Unix timestamp, or 0 if there was none.",
-                BackupTimeFile(directory: directory).time ?? 0))
-        return metrics
+                max(BackupTimeFile(directory: directory).time ?? 0, continuous?.lastSuccess ?? 0)))
+        return metrics + (continuous?.metrics() ?? [])
     }
 
     private static func databaseSize(_ path: String) -> Int { size(path) + size(path + "-wal") }

@@ -1,10 +1,9 @@
 extension Array where Element: Sendable {
     /// Transforms a few elements at a time, which hides the latency of object storage, and keeps the order.
     package func mapConcurrently<Output: Sendable>(
-        _ transform: @escaping @Sendable (Element) async throws -> Output
+        width: Int = 4, _ transform: @escaping @Sendable (Element) async throws -> Output
     ) async throws -> [Output] {
-        let width = 4
-        return try await withThrowingTaskGroup(of: (Int, Output).self) { group in
+        try await withThrowingTaskGroup(of: (Int, Output).self) { group in
             var outputs: [(Int, Output)] = []
             for (index, element) in enumerated() {
                 if index >= width, let output = try await group.next() { outputs.append(output) }

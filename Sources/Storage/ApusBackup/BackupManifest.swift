@@ -40,7 +40,7 @@ package struct BackupManifest: Codable, Sendable {
             (position, hash, bytes) == (other.position, other.hash, other.bytes)
         }
 
-        fileprivate var isValid: Bool {
+        var isValid: Bool {
             let digests = [hash] + (index.map { [$0] } ?? []) + (packs ?? [])
             return 0..<1 << 48 ~= bytes
                 && digests.allSatisfy { $0.utf8.allSatisfy { isxdigit(Int32($0)) != 0 } }

@@ -7,7 +7,7 @@ import Foundation
 import ApusHTTP
 #endif
 
-/// The settings for a backup folder in object storage.
+/// The settings for a backup folder: its encryption key, and its server if it is in object storage.
 package struct S3Options: ParsableArguments {
     @Option(
         name: .customLong("s3-endpoint"),
@@ -45,6 +45,15 @@ package struct S3Options: ParsableArguments {
             "Request server-side encryption: AES256, aws:kms or aws:kms:KEY.", valueName: "method"))
     package var encryption: String?
 
+    @Option(
+        name: .customLong("backup-key-file"),
+        help: ArgumentHelp(
+            """
+            A file with the key that encrypts the backups, such as the output of `openssl rand -hex 32`. \
+            Environment: APUS_BACKUP_KEY_FILE.
+            """, valueName: "file"), completion: .file())
+    package var keyFile: String?
+
     package init() {}
 
     /// Rejects a location that is neither a folder nor an S3 URL.
@@ -62,6 +71,15 @@ package struct S3Options: ParsableArguments {
     /// Opens a backup folder.
     package func store(
         at location: String, environment: [String: String] = ProcessInfo.processInfo.environment
+    ) throws(OperatorFailure) -> any BackupStore {
+        let store = try plainStore(at: location, environment: environment)
+        let inherited = environment["APUS_BACKUP_KEY_FILE"].flatMap { $0.isEmpty ? nil : $0 }
+        guard let keyFile = keyFile ?? inherited else { return store }
+        return try EncryptedStore(store, keyFile: keyFile)
+    }
+
+    private func plainStore(
+        at location: String, environment: [String: String]
     ) throws(OperatorFailure) -> any BackupStore {
         guard let bucket = try S3Location(location) else { return LocalStore(location: location) }
         #if TLS

@@ -1,4 +1,5 @@
 import ApusBackup
+import ApusBase
 import ApusS3
 
 extension FuzzTarget {
@@ -9,14 +10,37 @@ extension FuzzTarget {
         return (try? PageIndex.decode(index.encoded())) == index ? nil : "an index changes: \(index)"
     }
 
+    static let backupSegment = FuzzTarget("BackupSegment", corpus: [sampleSegment]) { bytes in
+        guard let encoded = try? Segment.decode(bytes).encoded() else { return nil }
+        return (try? Segment.decode(encoded).encoded()) == encoded ? nil : "a segment changes: \(encoded)"
+    }
+
+    private static var sampleSegment: [UInt8] {
+        var writer = ByteWriter()
+        writer.raw([1, 7, 1, 2, 3, 4, 0, 0, 0, 0, 0, 0, 0, 1, 1])
+        writer.fixed(XXH64.hash(writer.bytes))
+        let record = TurnBody(actor: nil).sealed(
+            partition: PartitionID(2), epoch: Epoch(rawValue: 1), position: .zero.next, time: 7,
+            previousHash: 0)
+        return writer.bytes + record.bytes
+    }
+
     /// Fuzzes backup manifests and S3 listings. A manifest must not name a file outside its folder.
     static let backupDocuments = FuzzTarget("BackupDocuments", corpus: backupTexts.map { Array($0.utf8) }) {
         _ = S3Listing($0)
+        if let file = Generation.decode($0)?.files.first(where: { $0.contains("/") }) {
+            return "a generation names a file elsewhere: \(file)"
+        }
         guard let manifest = try? BackupManifest.decode($0, path: "") else { return nil }
         return manifest.files.first { $0.contains("/") }.map { "a manifest names a file elsewhere: \($0)" }
     }
 
     private static let backupTexts = [
+        """
+        {"manifest":{"format":2,"release":"","cluster":"\(ClusterID(high: 1, low: 2))","partitions":1,\
+        "seed":"\(StoreID(high: 1, low: 2))","parts":[]},"entries":{"0":{"epoch":1,"position":1,\
+        "completeAt":1,"base":{"time":1,"part":{"partition":0,"position":1,"hash":"1","bytes":4096}}}}}
+        """,
         """
         {"format":2,"release":"","cluster":"c","partitions":1,"seed":"","parts":[{"partition":0,"position":1,\
         "hash":"1","bytes":4096,"index":"ab","packs":["cd"]}]}

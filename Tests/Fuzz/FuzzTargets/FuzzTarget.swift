@@ -37,6 +37,7 @@ package struct FuzzTarget: Sendable {
         .connectionRecord, .connectionEvent, .connectionInput, .replyRecord,
         .actorMessage, .messageBatch, .batchResult, .messageStreams, .undeliveredMessage,
         .batchHeader, .controlEntry, .witness, .actorImage, .pageIndex, .backupDocuments, .renewal,
+        .backupSegment,
         .identityFile, .keyCoding, .logScan,
         .jsonValue, .cbor, .jsonObject, .httpRoute, .knownActor, .messageAssembly, .operatorDocuments,
         .routingMap, .eventStream,

@@ -125,9 +125,12 @@ struct FuzzTests {
         "ApusCluster/RenewalFrame": "RenewalFrame",
         "ApusStorage/PartitionStore/Formats/ActorImage": "ActorImage",
         "ApusBackup/Pages/PageIndex": "PageIndex",
+        "ApusBackup/Continuous/Segment": "BackupSegment",
+        "ApusBackup/Continuous/Generation": "BackupDocuments",
         "ApusBackup/BackupManifest": "BackupDocuments",
         "ApusStorage/PartitionStore/Formats/Witness": "Witness",
         // These read only rows and records that have already been verified.
+        "ApusBackup/Continuous/MessageCount": "JournalRecord",
         "ApusRuntime/MemoryStore/MemoryStore": "JournalRecord",
         "ApusRuntime/MemoryStore/NodeStore": "JournalRecord",
         "ApusStorage/PartitionStore/Formats/RowEntries": "RecordRun",

@@ -118,7 +118,8 @@ final class ActorRestoreTests {
 
     private func backUp() async throws -> ActorImage {
         try await restore.image(
-            inBackup: BackupRun(from: restore.node, to: restore.folder, rate: nil).run().name)
+            in: restore.folder.point(
+                named: BackupRun(from: restore.node, to: restore.folder, rate: nil).run().name))
     }
 
     private func notes() async throws -> Int? {

@@ -42,9 +42,14 @@ private struct Bank: Registry { let account = Account() }
 struct BackupTests {
     private static let accounts = 40
 
-    private static func start(_ directory: String) async throws -> Node {
-        try await Node.start(
-            Bank(), configuration: NodeConfiguration(dataDirectory: directory, port: 0),
+    private static func start(
+        _ directory: String, shippingTo folder: BackupFolder? = nil
+    ) async throws -> Node {
+        var configuration = NodeConfiguration(dataDirectory: directory, port: 0)
+        configuration.backup = folder.map { .init(destination: $0.store) }
+        configuration.backup?.baseInterval = .seconds(2)
+        return try await Node.start(
+            Bank(), configuration: configuration,
             logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
         ) { Issue.record("the journal failed: \($0)") }
     }
@@ -70,7 +75,7 @@ struct BackupTests {
     }
 
     private static func restore(_ folder: BackupFolder, _ name: String, to data: String) async throws {
-        try await folder.restore(folder.manifest(name), named: name, into: data)
+        try await folder.point(at: name, of: nil).restore(into: data)
     }
 
     @Test("W60: a backup under load has each message once, in the sender's state or in the receiver's")
@@ -79,7 +84,7 @@ struct BackupTests {
         defer { try? FileManager.default.removeItem(atPath: scratchDirectory) }
         try FileManager.default.createDirectory(atPath: scratchDirectory, withIntermediateDirectories: true)
         let folder = BackupFolder(path: scratchDirectory + "/backups")
-        let node = try await Self.start(scratchDirectory + "/data")
+        let node = try await Self.start(scratchDirectory + "/data", shippingTo: folder)
         let client = try Client(Bank.self, node: "http://127.0.0.1:\(node.port)")
         _ = try await Self.balances(client)
         let load = (0..<8).map { worker in
@@ -99,6 +104,7 @@ struct BackupTests {
             names.append(try await Self.backUp(node, to: folder.path).name)
             try await Task.sleep(for: .seconds(1))
         }
+        names.append(Timeline.text(UInt64(Date().timeIntervalSince1970 * 1e6)))
         for task in load { task.cancel() }
         for task in load { await task.value }
         let last = try await Self.settled(client)
@@ -118,7 +124,7 @@ struct BackupTests {
                 let connection = NodeConnection(NodeLocation(host: "127.0.0.1", port: node.port))
                 return try connection.decode(from: await connection.get("/status"))
             }()
-            #expect(try await folder.manifest(name).cluster == status.cluster)
+            #expect(try await folder.point(at: name, of: nil).manifest.cluster == status.cluster)
             await client.close()
             try await node.stop()
         }

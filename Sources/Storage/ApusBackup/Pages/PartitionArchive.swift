@@ -6,8 +6,11 @@ package struct PartitionArchive: Sendable {
     package static let directory = "parts"
 
     package let store: any BackupStore
+    let directory: String
 
-    package init(store: any BackupStore) { self.store = store }
+    package init(store: any BackupStore, directory: String = Self.directory) {
+        (self.store, self.directory) = (store, directory)
+    }
 
     // MARK: Storing
 
@@ -34,13 +37,13 @@ package struct PartitionArchive: Sendable {
         for pages in plan.newPacks {
             let bytes = try file.read(pages: pages)
             let name = PageDigest.name(of: bytes)
-            try await store.write(bytes, to: Self.directory + "/" + part.packFile(name))
+            try await store.write(bytes, to: directory + "/" + part.packFile(name))
             packs.append(name)
             written += bytes.count
         }
         let bytes = plan.index.encoded()
         (part.index, part.packs) = (PageDigest.name(of: bytes), packs)
-        try await store.write(bytes, to: Self.directory + "/" + part.mainFile)
+        try await store.write(bytes, to: directory + "/" + part.mainFile)
         return (part, written + bytes.count)
     }
 
@@ -120,7 +123,7 @@ package struct PartitionArchive: Sendable {
     }
 
     private func read(_ name: String, range: Range<Int>? = nil) async throws(OperatorFailure) -> [UInt8] {
-        let name = Self.directory + "/" + name
+        let name = directory + "/" + name
         guard let bytes = try await store.read(name, range: range) else {
             throw .ended("\(store.path(name)) is missing")
         }
@@ -128,10 +131,11 @@ package struct PartitionArchive: Sendable {
     }
 
     private func damaged(_ name: String, _ detail: String) -> OperatorFailure {
-        .ended(
-            """
-            \(store.path(Self.directory + "/" + name)) is damaged: \(detail); later backups can share this \
-            file, so create a new one with `apus backup create --full`
-            """)
+        let remedy =
+            directory == Self.directory
+            ? "create a new one with `apus backup create --full`"
+            : "delete it, and the next base backup replaces it"
+        let path = store.path(directory + "/" + name)
+        return .ended("\(path) is damaged: \(detail); later backups can share this file, so \(remedy)")
     }
 }

@@ -36,7 +36,10 @@ package struct LocalStore: BackupStore {
 
     package func write(_ bytes: [UInt8], to name: String) throws(OperatorFailure) {
         try translate {
-            try StoreFile.createDirectory(StoreFile.parent(of: path(name)))
+            try StoreFile.createDirectory(location)
+            for slash in name.indices where name[slash] == "/" {
+                try StoreFile.createDirectory(path(String(name[..<slash])))
+            }
             try StoreFile.replace(path(name), with: bytes, syncName: false)
         }
     }
@@ -64,6 +67,11 @@ package struct LocalStore: BackupStore {
 
     package func delete(_ name: String) throws(OperatorFailure) {
         try translate { try StoreFile.remove(path(name)) }
+        // As in a bucket, the directories of a continuous backup exist only while they contain files.
+        var directory = StoreFile.parent(of: name)
+        while directory.hasPrefix(Timeline.root + "/"), rmdir(path(directory)) == 0 {
+            directory = StoreFile.parent(of: directory)
+        }
     }
 
     private func translate<Value>(_ work: () throws -> Value) throws(OperatorFailure) -> Value {

@@ -65,7 +65,7 @@ extension PartitionStore {
     ///   - bytesMax: the size limit. The first record is returned even if it is larger.
     ///   - reply: called once, on the journal thread between two commits. It receives the records in order,
     ///     an empty array at the end of the log, or nil if the records were deleted or the store is closed.
-    /// - Precondition: `StoreConfiguration.isReplicated` is set. Otherwise, records are not indexed.
+    /// - Precondition: `StoreConfiguration.isReplicated` or `indexesJournal` is set.
     package func readLog(
         of partition: PartitionID, after position: LogPosition, bytesMax: Int,
         reply: @escaping @Sendable ([LogRecord]?) -> Void

@@ -5,10 +5,12 @@ import ApusReplicationCore
 extension SealedRecord {
     /// The epoch that the record was written in.
     package var epoch: Epoch { Epoch(rawValue: bytes.headerField(at: 8)) }
+    /// The partition time in microseconds since 1970.
+    package var time: UInt64 { bytes.headerField(at: 24) }
     /// The hash of the previous record.
     package var previousHash: UInt64 { bytes.headerField(at: 32) }
 
-    init(_ record: LogRecord, in partition: PartitionID) {
+    package init(_ record: LogRecord, in partition: PartitionID) {
         self.init(
             partition: partition, position: record.mark.position, hash: record.mark.hash, bytes: record.bytes)
     }

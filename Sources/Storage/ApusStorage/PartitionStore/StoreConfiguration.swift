@@ -9,6 +9,8 @@ package struct StoreConfiguration: Sendable {
     /// Whether other nodes replicate the logs. If so, unapplied records found at startup may still be
     /// truncated, and wait for `commit`. Otherwise, every recovered record is committed.
     package var isReplicated = false
+    /// Whether `readLog` works without replication, as a continuous backup requires.
+    package var indexesJournal: Bool = false
     /// The format version to which a single node upgrades its directory at startup. Cluster members use the
     /// cluster's version instead.
     package var formatVersion = FormatVersion.current

@@ -20,23 +20,27 @@ struct ActorRestore {
     // MARK: Images
 
     /// Extracts the actor's image from a backup.
-    func image(inBackup name: String) async throws(OperatorFailure) -> ActorImage {
-        let manifest = try await folder.manifest(name)
-        guard let ring = manifest.origin?.ring else { throw .ended("\(name) is damaged") }
-        guard try await cluster() == manifest.cluster else {
-            throw .ended("\(name) is a backup of another cluster, \(manifest.cluster)")
+    func image(in point: RestorePoint) async throws -> ActorImage {
+        let (name, manifest) = (point.name, point.manifest)
+        guard let partition = manifest.origin?.ring.partition(of: address) else {
+            throw OperatorFailure.ended("\(name) is damaged")
         }
-        guard manifest.unavailable?.contains(ring.partition(of: address).rawValue) != true else {
-            throw .ended(
+        guard try await cluster() == manifest.cluster else {
+            throw OperatorFailure.ended("\(name) is a backup of another cluster, \(manifest.cluster)")
+        }
+        guard manifest.unavailable?.contains(partition.rawValue) != true else {
+            throw OperatorFailure.ended(
                 "\(address) was unavailable during backup \(name); choose an earlier backup with --at")
         }
-        var image = ActorImage()
-        if let part = manifest.parts.first(where: { $0.partition == ring.partition(of: address).rawValue }) {
-            let file = try await folder.archive.load(part, into: NSTemporaryDirectory())
-            defer { withExtendedLifetime(file) {} }
-            do { image = try ActorImage(of: address, inTables: file.path) } catch {
-                throw .ended("\(error)")
-            }
+        return try image(
+            in: await point.load(only: partition, into: NSTemporaryDirectory())[partition], of: name)
+    }
+
+    private func image(in file: ScratchFile?, of name: String) throws(OperatorFailure) -> ActorImage {
+        defer { withExtendedLifetime(file) {} }
+        let image: ActorImage
+        do { image = try file.map { try ActorImage(of: address, inTables: $0.path) } ?? ActorImage() } catch {
+            throw .ended("\(error)")
         }
         guard image.head != nil, image.run?.status != .destroyed else {
             throw .ended("backup \(name) does not contain actor \(address); choose another backup with --at")

@@ -1,26 +1,94 @@
 import ApusBackup
 import ApusBase
-import ApusProtocol
 import ApusStorage
 import Foundation
 
 extension BackupFolder {
-    /// Verifies a backup, and prepares an empty data directory from it.
-    func restore(_ manifest: BackupManifest, named name: String, into data: String) async throws {
-        guard let origin = manifest.origin else { throw OperatorFailure.ended("\(name) is damaged") }
-        let (tables, tokens) = (StagedBackup(directory: data), try manifest.accessTable())
-        do {
-            // The files are assembled on the data directory's volume, and then moved into place.
-            let directory = try tables.makeDownloadDirectory()
-            defer { try? FileManager.default.removeItem(atPath: directory) }
-            let files = try await manifest.parts.mapConcurrently {
-                try await archive.load($0, into: directory)
+    func point(named name: String) async throws(OperatorFailure) -> RestorePoint {
+        RestorePoint(folder: self, name: name, manifest: try await manifest(name))
+    }
+
+    /// The continuous backups whose names have this prefix, the oldest first.
+    func catalogs(of cluster: String? = nil) async throws -> [Catalog] {
+        try await Timeline.all(in: store).filter { $0.name.hasPrefix(cluster?.lowercased() ?? "") }
+            .mapConcurrently { try await Catalog($0) }.sorted { $0.startedAt < $1.startedAt }
+    }
+
+    /// Selects the newest data up to a time.
+    /// - Parameters:
+    ///   - text: The value of `--at`.
+    ///   - cluster: The value of `--cluster`.
+    ///   - actor: The only actor to restore, if any. Gaps in other partitions then do not matter.
+    func point(
+        at text: String?, of cluster: String?, for actor: ActorAddress? = nil
+    ) async throws -> RestorePoint {
+        try await store.requireMatchingKey()
+        if let text, try await names().contains(text) {
+            return try await point(named: name(at: text, of: cluster))
+        }
+        let catalogs = try await catalogs(of: cluster)
+        guard !catalogs.isEmpty else { return try await point(named: name(at: text, of: cluster)) }
+        guard let time = text.map(RestorePoint.time) ?? UInt64.max else { throw Self.invalidTime(text ?? "") }
+        let second = text.map { _ in String(Timeline.text(time).prefix(19)) }
+        let snapshot = try? await point(named: name(at: second, of: cluster))
+        if actor != nil, text == nil {
+            guard let snapshot else { throw OperatorFailure.ended("specify the time to restore with --at") }
+            return snapshot
+        }
+        for (index, catalog) in catalogs.enumerated().reversed() where catalog.startedAt <= time || index == 0
+        {
+            if let snapshot, snapshot.manifest.unavailable == nil,
+                RestorePoint.time(snapshot.name) ?? 0 > catalog.lastUpload
+            {
+                return snapshot
             }
-            defer { withExtendedLifetime(files) {} }
-            let paths = zip(manifest.parts, files).map { (PartitionID(rawValue: $0.partition), $1.path) }
-            try tables.prepare(
-                origin, Dictionary(uniqueKeysWithValues: paths), accessTokens: tokens?.encoded(), moving: true
-            )
-        } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
+            let partition = actor.flatMap { catalog.manifest(at: time)?.origin?.ring.partition(of: $0) }
+            let periods = catalog.periods(of: partition.map { Int($0.rawValue) })
+            guard let period = periods.last(where: { $0.lowerBound <= time }) else {
+                let start = periods.first.map { "starts at \(Timeline.text($0.lowerBound))" }
+                let problem =
+                    "the continuous backup \(catalog.timeline.name) \(start ?? "lacks some base backups")"
+                guard index > 0 || snapshot != nil else { throw OperatorFailure.ended(problem) }
+                Console.printError("warning: \(problem); using an older backup")
+                continue
+            }
+            try Self.requireNoRival(of: catalog, among: catalogs[..<index], at: time)
+            if time > period.upperBound {
+                let end = periods.first { $0.lowerBound > time }.map {
+                    " until \(Timeline.text($0.lowerBound))"
+                }
+                let gap =
+                    "the continuous backup has a gap after \(Timeline.text(period.upperBound))\(end ?? "")"
+                guard text == nil else {
+                    throw OperatorFailure.ended("\(gap); choose another time with --at")
+                }
+                Console.printError("warning: \(gap); restoring the data before the gap")
+            }
+            let time = min(time, period.upperBound, max(catalog.lastUpload, period.lowerBound))
+            guard let manifest = catalog.manifest(at: time) else { continue }
+            return RestorePoint(
+                folder: self, name: Timeline.text(time), manifest: manifest, continuous: (catalog, time))
+        }
+        return try await point(named: name(at: second, of: cluster))
+    }
+
+    /// Throws if another copy of the cluster, such as a staging copy, was writing to the folder around that time.
+    private static func requireNoRival(
+        of catalog: Catalog, among older: ArraySlice<Catalog>, at time: UInt64
+    ) throws {
+        let day: UInt64 = 86_400_000_000
+        for other in older
+        where other.lastUpload > catalog.startedAt && other.lastUpload + day > min(time, catalog.lastUpload) {
+            throw OperatorFailure.ended(
+                """
+                the continuous backups \(other.timeline.name) and \(catalog.timeline.name) overlap; see \
+                `apus backup list`, and choose one with --cluster
+                """)
+        }
+    }
+
+    static func invalidTime(_ text: String) -> OperatorFailure {
+        .ended(
+            #""\#(text)" is not a valid time; expected a UTC time such as 2027-01-31 or "2027-01-31 14:30""#)
     }
 }

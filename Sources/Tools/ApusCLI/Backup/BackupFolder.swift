@@ -65,12 +65,9 @@ struct BackupFolder: Sendable {
         }
         var wanted: String?
         if let time {
-            guard let plain = Self.plain(time) else {
-                throw .ended(
-                    """
-                    "\(time)" is not a valid time; expected a UTC time such as 2027-01-31 or \
-                    "2027-01-31 14:30"
-                    """)
+            let second = RestorePoint.time(time).map { String(Timeline.text($0).prefix(19)) }
+            guard let plain = Self.plain(time) ?? second.flatMap(Self.plain) else {
+                throw Self.invalidTime(time)
             }
             wanted = plain + "~"
         }
@@ -83,15 +80,15 @@ struct BackupFolder: Sendable {
         return name
     }
 
-    /// The time at which a backup finished, rounded down to a second.
+    /// The time at which a backup finished, rounded down to a second, or the time of a continuous backup.
     static func time(of name: String) -> Date? {
-        let clock = name.dropFirst(10).replacingOccurrences(of: "-", with: ":")
-        return try? Date(name.prefix(10) + clock, strategy: .iso8601)
+        RestorePoint.time(name).map { Date(timeIntervalSince1970: Double($0) / 1e6) }
     }
 
     /// The IDs of the clusters that have valid backups here, sorted. Throws if a manifest is inaccessible.
     func clusters() async throws(OperatorFailure) -> [String] {
-        var clusters: Set<String> = []
+        try await store.requireMatchingKey()
+        var clusters = Set(try await Timeline.all(in: store).map(\.cluster))
         for name in try await names() {
             guard let bytes = try await store.read(name + ".json"),
                 let manifest = try? BackupManifest.decode(bytes, path: name)

@@ -62,6 +62,7 @@ final class BackupRun: Sendable {
         try await folder.store.create()
         // Access the store first, so that a wrong bucket or key fails before any node pauses its messages.
         let existing = try await folder.store.list(PartitionArchive.directory)
+        try await folder.store.requireMatchingKey()
         let renewals = nodes.map { node in
             Task { [session] in
                 while (try? await Task.sleep(for: .seconds(1))) != nil {

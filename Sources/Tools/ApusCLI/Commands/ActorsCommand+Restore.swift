@@ -18,13 +18,14 @@ extension ActorsCommand {
         @OptionGroup var common: CommonOptions
         @OptionGroup var target: AddressArguments
         @OptionGroup var time: BackupTime
+        @OptionGroup var backup: BackupCluster
 
         @Option(
             help: ArgumentHelp("The backup folder, or s3://BUCKET/PREFIX.", valueName: "folder"),
             completion: .directory)
         var from: String
 
-        @OptionGroup(title: "Object storage") var s3: S3Options
+        @OptionGroup(title: "Backup storage") var s3: S3Options
 
         @Flag(help: "Revert the last restore of this actor.")
         var undo = false
@@ -50,9 +51,11 @@ extension ActorsCommand {
             try await common.perform { node in
                 let folder = try s3.folder(at: from)
                 let restore = ActorRestore(address: address, node: node, folder: folder, person: person)
-                let name = undo ? nil : try await folder.name(at: time.at, of: await restore.cluster())
+                let cluster = if let cluster = backup.cluster { cluster } else { try await restore.cluster() }
+                let point = undo ? nil : try await folder.point(at: time.at, of: cluster, for: address)
+                let name = point?.name
                 let image =
-                    if let name { try await restore.image(inBackup: name) } else {
+                    if let point { try await restore.image(in: point) } else {
                         try await restore.replacedImage()
                     }
                 let source = name.map { "backup \($0)" } ?? "the copy saved before its last restore"

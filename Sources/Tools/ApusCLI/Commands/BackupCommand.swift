@@ -52,7 +52,7 @@ struct BackupCommand: AsyncParsableCommand {
         @Flag(help: "Store every page again, instead of sharing unchanged pages with the last backup.")
         var full = false
 
-        @OptionGroup(title: "Object storage") var s3: S3Options
+        @OptionGroup(title: "Backup storage") var s3: S3Options
 
         func validate() throws {
             try s3.validate(location: to)
@@ -117,13 +117,14 @@ struct BackupCommand: AsyncParsableCommand {
         @Argument(help: "The backup folder, or s3://BUCKET/PREFIX.", completion: .directory) var folder:
             String
 
-        @OptionGroup(title: "Object storage") var s3: S3Options
+        @OptionGroup(title: "Backup storage") var s3: S3Options
 
         func validate() throws { try s3.validate(location: folder) }
 
         func run() async throws {
             try await Self.performAsync {
                 let folder = try s3.folder(at: folder)
+                try await folder.store.requireMatchingKey()
                 var table = TextTable([
                     ("BACKUP", .left), ("PARTITIONS", .right), ("SIZE", .right), ("CLUSTER", .left),
                 ])
@@ -143,11 +144,30 @@ struct BackupCommand: AsyncParsableCommand {
                     ])
                 }
                 if !table.isEmpty { Console.print(table.lines(.automatic)) }
+                let periods = Self.periods(of: try await folder.catalogs())
+                if !periods.isEmpty { Console.print((table.isEmpty ? [] : [""]) + periods.lines(.automatic)) }
                 guard unreadable == 0 else {
                     throw OperatorFailure.ended("unreadable backups: \(unreadable)")
                 }
-                if table.isEmpty { Console.print("no backups") }
+                if table.isEmpty, periods.isEmpty { Console.print("no backups") }
             }
+        }
+
+        /// Lists each period that can be restored.
+        private static func periods(of catalogs: [Catalog]) -> TextTable {
+            var table = TextTable([("CONTINUOUS FROM", .left), ("UNTIL", .left), ("CLUSTER", .left)])
+            for catalog in catalogs {
+                let periods = catalog.periods()
+                if periods.isEmpty { table.add(["(base backups are missing)", "", catalog.timeline.name]) }
+                for period in periods {
+                    let end = min(period.upperBound, max(catalog.lastUpload, period.lowerBound))
+                    let note = period.upperBound == .max ? "" : " (gap)"
+                    table.add([
+                        Timeline.text(period.lowerBound), Timeline.text(end) + note, catalog.timeline.name,
+                    ])
+                }
+            }
+            return table
         }
     }
 
@@ -160,16 +180,20 @@ struct BackupCommand: AsyncParsableCommand {
         @OptionGroup var time: BackupTime
         @OptionGroup var source: BackupCluster
 
-        @OptionGroup(title: "Object storage") var s3: S3Options
+        @OptionGroup(title: "Backup storage") var s3: S3Options
 
         func validate() throws { try s3.validate(location: folder) }
 
         func run() async throws {
             try await Self.performAsync {
                 let folder = try s3.folder(at: folder)
-                let name = try await folder.name(at: time.at, of: source.cluster)
-                let manifest = try await folder.manifest(name)
+                let point = try await folder.point(at: time.at, of: source.cluster)
+                let (name, manifest) = (point.name, point.manifest)
                 _ = try manifest.accessTable()
+                if point.continuous != nil {
+                    let files = try await point.load(into: NSTemporaryDirectory())
+                    return Console.print("\(name) is intact: \(files.count) partitions")
+                }
                 _ = try await manifest.parts.mapConcurrently {
                     _ = try await folder.archive.load($0, into: NSTemporaryDirectory(), isAnonymous: true)
                 }
@@ -202,7 +226,7 @@ struct BackupCommand: AsyncParsableCommand {
         @Flag(help: "Restore a backup during which some partitions were unavailable.")
         var acceptDataLoss: Bool = false
 
-        @OptionGroup(title: "Object storage") var s3: S3Options
+        @OptionGroup(title: "Backup storage") var s3: S3Options
 
         func validate() throws {
             try s3.validate(location: folder)
@@ -220,14 +244,14 @@ struct BackupCommand: AsyncParsableCommand {
                     throw OperatorFailure.ended("\(error)")
                 }
                 try await source.requireOne(in: folder)
-                let name = try await folder.name(at: time.at, of: source.cluster)
-                let manifest = try await folder.manifest(name)
+                let point = try await folder.point(at: time.at, of: source.cluster)
+                let (name, manifest) = (point.name, point.manifest)
                 if !acceptDataLoss {
                     try BackupCommand.requireComplete(
                         name, manifest.unavailable, "choose another with --at, or pass --accept-data-loss")
                 }
                 let tokens = try manifest.accessTable()
-                try await folder.restore(manifest, named: name, into: data)
+                try await point.restore(into: data)
                 Console.print(
                     [
                         "restored backup \(name) into \(data); start a node with --data \(data)",
@@ -256,8 +280,8 @@ struct BackupTime: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            Use the last backup up to this UTC time, such as 2027-01-31 or "2027-01-31 14:30", instead of \
-            the newest.
+            Use the data as of this UTC time, such as "2027-01-31 14:30:05", instead of the newest. Without a \
+            continuous backup, use the last backup up to that time.
             """,
             valueName: "time"))
     var at: String?

@@ -38,7 +38,7 @@ struct VerifyCommand: AsyncParsableCommand {
 
     @OptionGroup var time: BackupTime
     @OptionGroup var source: BackupCluster
-    @OptionGroup(title: "Object storage") var s3: S3Options
+    @OptionGroup(title: "Backup storage") var s3: S3Options
 
     func validate() throws {
         if let from { try s3.validate(location: from) }
@@ -61,8 +61,12 @@ struct VerifyCommand: AsyncParsableCommand {
                 Console.printError("copying the data of \(node.location)")
                 _ = try await BackupRun(from: node, to: folder, rate: nil).run(isTemporary: true)
             }
-            let manifest = try await folder.manifest(folder.name(at: time.at, of: source.cluster))
+            let point = try await folder.point(at: time.at, of: source.cluster)
+            let manifest = point.manifest
             check.cluster = manifest.cluster
+            if point.continuous != nil {
+                try perform(&check, on: Array(await point.load(into: scratch).values), in: scratch)
+            }
             var (batch, bytes) = ([ScratchFile](), 0)
             for (number, part) in zip(1..., manifest.parts) {
                 batch.append(try await folder.archive.load(part, into: scratch))

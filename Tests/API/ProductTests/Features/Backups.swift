@@ -1,12 +1,16 @@
+import ApusBackup
+import ApusRuntime
 import Foundation
 import PythonPrograms
 
-/// `apus backup create`, `apus backup restore` and `apus actors restore`.
+/// `apus backup create`, the continuous backup, `apus backup restore` and `apus actors restore`.
 struct Backups: Feature {
     enum Operation: Codable {
         case create, restoreAll
         /// Creates a backup in S3. Later backups go there too.
         case createInBucket
+        /// Selects the current time of the continuous backup for the next restores.
+        case markTime
         /// Restores one actor, selected by this index modulo the number of actors in the backup.
         case restoreActor(Int)
         /// Backs up another, empty deployment into a copy of the folder, with `--keep 1`.
@@ -15,14 +19,20 @@ struct Backups: Feature {
 
     private struct Backup {
         let folder: String
-        /// The options that select the S3 server. Empty for a local folder.
+        /// The options that select the S3 server, or the time and key of the continuous backup.
         let options: [String]
         let models: [String: ActorModel]
         /// The actors that can be restored alone.
         let actors: [String]
+
+        init(of world: World, in folder: String, options: [String]) {
+            (self.folder, self.options, models) = (folder, options, world.models)
+            actors = ActorKeys.all.filter { world.actor($0).exists && $0 != ActorKeys.child }
+        }
     }
 
     private var latest: Backup?
+    private var destination: (folder: String, options: [String])?
 
     static var targets: [String] { [ActorKeys.deployment] }
 
@@ -32,25 +42,25 @@ struct Backups: Feature {
         if dice.oneIn(40) { return .pruneFromOtherCluster }
         if dice.oneIn(20) { return .createInBucket }
         let actor = Operation.restoreActor(dice.number(0...11))
-        return dice.pick([.create, .create, .restoreAll, actor, actor])
+        return dice.pick([.create, .markTime, .restoreAll, actor, actor])
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         let (world, deployment) = (actor.world, actor.deployment)
+        if case .markTime = operation { return try await markTime(world) }
         guard let backup = latest, !operation.isCreate else {
-            var (folder, options) = (latest?.folder ?? deployment.newPath(), latest?.options ?? [])
+            var (folder, options) = destination ?? (deployment.newPath(), [])
             if case .createInBucket = operation, options.isEmpty, !world.isReference {
                 folder = "s3://backups/\(UUID())"
                 options = try await S3Server.shared.options(credentialsFile: deployment.newPath())
             }
             try await world.apus(
                 ["backup", "create", "--to", folder, "--keep", "2"] + options, port: deployment.ports[0])
-            let actors = ActorKeys.all.filter { world.actor($0).exists && $0 != ActorKeys.child }
-            latest = Backup(folder: folder, options: options, models: world.models, actors: actors)
+            (latest, destination) = (Backup(of: world, in: folder, options: options), (folder, options))
             return
         }
         switch operation {
-        case .create, .createInBucket: break
+        case .create, .createInBucket, .markTime: break
         case .restoreAll:
             let directory = deployment.newPath()
             try await world.apus(
@@ -68,6 +78,19 @@ struct Backups: Feature {
             try await prune(backup.folder, world)
         case .pruneFromOtherCluster: break
         }
+    }
+
+    private mutating func markTime(_ world: World) async throws {
+        let deployment = world.deployment
+        for backup in deployment.continuousBackups {
+            try verify(
+                await backup.flush(within: Deployment.timeout), "all changes are shipped",
+                "\(backup.metrics())")
+        }
+        let time = Timeline.text(deployment.clock.reading().wall.rawValue + 500_000)
+        let options = ["--at", time, "--backup-key-file", deployment.backupKeyFile]
+        latest = Backup(of: world, in: deployment.shippingFolder, options: options)
+        try await deployment.advance(by: .seconds(1))
     }
 
     private func prune(_ folder: String, _ world: World) async throws {
@@ -91,7 +114,7 @@ extension Backups.Operation {
     fileprivate var isCreate: Bool {
         switch self {
         case .create, .createInBucket: true
-        case .restoreAll, .restoreActor, .pruneFromOtherCluster: false
+        case .markTime, .restoreAll, .restoreActor, .pruneFromOtherCluster: false
         }
     }
 }

@@ -1,4 +1,5 @@
 import Apus
+import ApusBackup
 import ApusBase
 import ApusClusterCore
 import ApusGateway
@@ -58,6 +59,9 @@ final class Deployment {
     private let failures = FailureLog()
     private var slots: [Slot] = []
     private var launches = 0
+    /// The folder of the continuous backup. Each bootstrap uses a new one, because the clock may not advance.
+    private(set) var shippingFolder: String
+    let backupKeyFile: String
 
     /// - Parameter idleTimeout: the virtual time after which idle actors hibernate.
     init(nodes: Int, idleTimeout: Duration) throws {
@@ -66,6 +70,8 @@ final class Deployment {
         let isInMemory = FileManager.default.isWritableFile(atPath: "/dev/shm") && Self.hasRoomInMemory
         folder = (isInMemory ? "/dev/shm/" : NSTemporaryDirectory()) + "apus-product-\(UUID())"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        (shippingFolder, backupKeyFile) = (folder + "/shipped", folder + "/backup.key")
+        try Self.operatorToken.write(toFile: backupKeyFile, atomically: false, encoding: .utf8)
         slots = try (0..<nodes).map { _ in
             Slot(directory: newPath(), port: try FreePorts.take(), meshPort: try FreePorts.take())
         }
@@ -105,6 +111,16 @@ final class Deployment {
         }
     }
 
+    var continuousBackups: [ContinuousBackup] {
+        slots.compactMap { slot in
+            switch slot.running?.process {
+            case .single(let node): node.backup
+            case .member(let node): node.backup
+            case nil: nil
+            }
+        }
+    }
+
     /// Returns an unused path that is deleted with the deployment.
     func newPath() -> String { "\(folder)/\(UUID())" }
 
@@ -112,6 +128,7 @@ final class Deployment {
     /// - Parameter restored: a directory from `apus backup restore`, for the first node.
     func bootstrap(from restored: String? = nil) async throws {
         await crash(nodes)
+        shippingFolder = newPath()
         for node in nodes { slots[node].directory = (node == 0 ? restored : nil) ?? newPath() }
         try await start(nodes)
         guard case .member(let founder) = slots[0].running?.process else { return }
@@ -158,6 +175,13 @@ final class Deployment {
         var configuration = NodeConfiguration(
             dataDirectory: slot.directory, port: slot.port, settings: settings, stopTimeout: .seconds(3))
         configuration.clock = clock
+        if registry == nil {
+            let store = try EncryptedStore(LocalStore(location: shippingFolder), keyFile: backupKeyFile)
+            configuration.backup = .init(destination: store)
+            configuration.backup?.interval = .milliseconds(200)
+            configuration.backup?.baseInterval = .seconds(400)
+            configuration.backup?.retention = .seconds(3_650 * 86_400)
+        }
         let identity = try Self.identity.get()
         configuration.gateway.secure = .init(
             host: "127.0.0.1", port: 0,

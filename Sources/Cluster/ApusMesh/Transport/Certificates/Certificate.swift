@@ -41,6 +41,13 @@ package struct Certificate: Hashable, Sendable {
         }
     }
 
+    /// The SHA-256 of the public key, which stays the same when the certificate is renewed.
+    package var publicKeyDigest: [UInt8] {
+        var (digest, count) = ([UInt8](repeating: 0, count: 32), UInt32(0))
+        _ = withHandle { X509_pubkey_digest($0, EVP_sha256(), &digest, &count) }
+        return digest
+    }
+
     package func isValid(at time: Timestamp) -> Bool { notBefore <= time && time <= notAfter }
 
     /// Throws unless this certificate is signed by `authority` and valid at `time`.

@@ -33,7 +33,7 @@ struct LogIndex {
     static let epochsMax = 64
 
     private var slots: [Slot]
-    /// Whether to track spans. Only replicated logs are read back.
+    /// Whether to track spans. Only replication and backups read the log back.
     private let keepsSpans: Bool
 
     init(partitionCount: Int, keepsSpans: Bool) {

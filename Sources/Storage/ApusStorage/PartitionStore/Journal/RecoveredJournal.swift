@@ -48,7 +48,7 @@ struct RecoveredJournal {
         let database = try open(directory: directory, configuration: configuration)
         var reading = JournalScanState(
             applied: applied, runBytesMax: min(512 << 10, configuration.journalBytesMax / 32),
-            keepsSpans: configuration.isReplicated)
+            keepsSpans: configuration.isReplicated || configuration.indexesJournal)
         try database.forEachRow { (key, row) throws(StoreError) in
             do {
                 try reading.add(row, key: key)

@@ -1,0 +1,68 @@
+import ApusBackup
+import ApusBase
+import ApusRuntime
+import ApusStorage
+import Logging
+
+/// Passes the actor host's records and ownership changes on to the continuous backup. A node without a
+/// continuous backup uses its store directly.
+final class TappedStore: StoreOnDisk {
+    let base: PartitionStore
+    private let store: any StoreOnDisk
+    private let tap: RecordTap
+
+    private init(_ store: any StoreOnDisk, _ tap: RecordTap) {
+        (base, self.store, self.tap) = (store.base, store, tap)
+    }
+
+    static func wrapping(_ store: any StoreOnDisk, for backup: ContinuousBackup?) -> any HostStore {
+        if let backup { TappedStore(store, backup.tap) } else { store }
+    }
+
+    var backlogBytes: Int { store.backlogBytes }
+    var startsEmptyLogs: Bool { store.startsEmptyLogs }
+    var formatVersion: FormatVersion { store.formatVersion }
+    func isLowOnDisk(_ partition: PartitionID) -> Bool { store.isLowOnDisk(partition) }
+    func close() throws(StoreError) { try store.close() }
+
+    func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) {
+        store.confirmRead(partition, reply)
+    }
+
+    func append(_ records: [SealedRecord]) {
+        tap.append(records)
+        store.append(records)
+    }
+
+    func start(
+        onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
+        onFailure: @escaping @Sendable (StoreError) -> Void
+    ) {
+        store.start(
+            onEvents: { [tap] events in
+                for event in events {
+                    switch event {
+                    case .lead(let partition, let epoch, let end):
+                        tap.lead(partition, epoch, after: end.position)
+                    case .serve(let partition, let epoch): tap.serve(partition, epoch)
+                    case .standDown(let partition, let epoch): tap.standDown(partition, epoch)
+                    case .committed(let partition, let position): tap.commit(partition, through: position)
+                    }
+                }
+                onEvents(events)
+            }, onFailure: onFailure)
+    }
+}
+
+extension NodeConfiguration {
+    func continuousBackup(of store: PartitionStore, origin: [UInt8], logger: Logger) -> ContinuousBackup? {
+        backup.map { [clock] in
+            ContinuousBackup($0, store: store, directory: dataDirectory, origin: origin, logger: logger) {
+                clock.reading().wall.rawValue
+            }
+        }
+    }
+
+    /// How long a graceful stop waits for the last upload.
+    var backupTimeout: Duration { min(stopTimeout, .seconds(3)) }
+}

@@ -1,0 +1,97 @@
+import ApusBase
+import ApusReplicationCore
+import ApusStorage
+import ApusTransport
+import Synchronization
+
+/// One round of base backups. It runs beside the shipping of records, and copies each partition on its own, so
+/// messages are never paused.
+final class BaseBackups: Sendable {
+    private let backup: ContinuousBackup
+    private let state: Mutex<(finished: [Int: Generation.Entry], succeeded: Bool?)> = Mutex(([:], nil))
+
+    init(_ backup: ContinuousBackup) { self.backup = backup }
+
+    /// Nil while the round is running.
+    var succeeded: Bool? { state.withLock { $0.succeeded } }
+
+    /// Removes the entries whose new base backups are durable.
+    func takeFinished() -> [Int: Generation.Entry] { state.withLock { exchange(&$0.finished, with: [:]) } }
+
+    func run(_ entries: [Int: Generation.Entry]) async {
+        var failure: (any Error)?
+        do {
+            let existing = try await backup.timeline.store.list(backup.timeline.archive.directory)
+            // A partition that fails must not prevent the backup of the others.
+            let failures: [(any Error)?] = try await Array(entries).mapConcurrently(width: 2) {
+                [self] partition, entry in
+                try Task.checkCancellation()
+                var entry = entry
+                do { entry.base = try await copy(partition, after: entry.base, existing) } catch {
+                    return error
+                }
+                if entry.base != nil { state.withLock { $0.finished[partition] = entry } }
+                return nil
+            }
+            failure = failures.compactMap { $0 }.first
+        } catch { failure = error }
+        if let failure { backup.report("a base backup failed", failure) }
+        state.withLock { $0.succeeded = failure == nil }
+    }
+
+    /// Returns nil if the node no longer owns the partition.
+    private func copy(
+        _ partition: Int, after previous: Generation.Base?, _ existing: [String: StoredFile]
+    ) async throws -> Generation.Base? {
+        let (start, archive) = (backup.now(), backup.timeline.archive)
+        guard let committed = backup.tap.ownership(of: partition)?.committed else { return nil }
+        if committed.rawValue == previous?.position ?? 0,
+            previous?.part?.files.contains(where: { existing[$0] == nil }) != true
+        {
+            return Generation.Base(time: max(start, previous?.time ?? 0), part: previous?.part)
+        }
+        let file = try ScratchFile(in: backup.directory)
+        file.makeAnonymous()
+        let (part, time) = try await export(PartitionID(partition), through: committed, to: file)
+        try file.check(part)
+        let saved = try await archive.save(part, from: file, after: previous?.part, existing: existing)
+        try await archive.store.sync(archive.directory)
+        return Generation.Base(time: time, part: saved.part)
+    }
+
+    private func export(
+        _ partition: PartitionID, through committed: LogPosition, to file: ScratchFile
+    ) async throws -> (BackupManifest.Part, time: UInt64) {
+        let (store, deadline) = (backup.store, ContinuousClock.now + .seconds(20))
+        while store.appliedPosition(of: partition) < committed, .now < deadline {
+            store.requestApply([partition])
+            try await Task.sleep(for: .milliseconds(2))
+        }
+        let reader: SnapshotReader = try await withCheckedThrowingContinuation { continuation in
+            store.exportSnapshot(of: partition, epoch: Epoch(rawValue: .max >> 2), epochs: []) {
+                continuation.resume(with: $0)
+            }
+        }
+        defer { reader.end() }
+        let (header, time) = (reader.header, backup.now())
+        // Another backup or a snapshot transfer can hold an older image.
+        guard header.mark.position >= committed else {
+            throw OperatorFailure.ended("the state store of partition \(partition.rawValue) is busy")
+        }
+        if let disk = DiskSpace(of: backup.directory),
+            disk.freeBytes < 2 * header.byteCount + store.diskReserveBytes
+        {
+            throw OperatorFailure.ended("the disk has no room for a copy of partition \(partition.rawValue)")
+        }
+        for index in 0..<header.chunkCount {
+            let chunk: SnapshotChunk = try await withCheckedThrowingContinuation { continuation in
+                reader.read(index) { continuation.resume(with: $0) }
+            }
+            try file.write(chunk.bytes, at: index * header.chunkBytes)
+        }
+        let part = BackupManifest.Part(
+            partition: partition.rawValue, position: header.mark.position.rawValue,
+            hash: String(header.mark.hash, radix: 16), bytes: header.byteCount)
+        return (part, max(time, header.time))
+    }
+}

@@ -1,0 +1,132 @@
+import ApusBase
+import ApusStorage
+
+/// Selects the latest consistent prefixes of the partitions' logs up to a time. It has no I/O.
+///
+/// Clocks differ and nodes upload at different moments, so the time alone does not give a consistent cut. A
+/// record is accepted only after the records of other partitions that it depends on (`MessageCount`).
+struct ConsistentCut {
+    typealias Run = [(record: SealedRecord, counts: [MessageCount])]
+
+    struct Log {
+        /// The last record that arrived in order.
+        var position: UInt64
+        var hash: UInt64
+        /// The time of the last accepted record, or else of the base backup.
+        var time: UInt64
+        /// The partition lost records before this time, so older dependencies on it may never be satisfied.
+        var forkedAt: UInt64 = 0
+        /// The position that the log is known to have reached.
+        var expected: UInt64 = 0
+        /// Whether later records are ignored.
+        var isClosed: Bool = false
+        /// Runs whose predecessors have not arrived.
+        var early: [Run] = []
+        /// Records that wait for another partition.
+        var blocked: Run.SubSequence = []
+
+        var hasMissingRecords: Bool { !isClosed && (position < expected || !early.isEmpty) }
+    }
+
+    /// Bounds the memory for records whose dependencies were never shipped.
+    private static let blockedBytesMax: Int = 1 << 30
+
+    private let time: UInt64
+    private(set) var logs: [Int: Log] = [:]
+    private(set) var acceptedBytes: Int = 0
+    private var accepted: [Int: [SealedRecord]] = [:]
+    private var blockedBytes: Int = 0
+    private var blockedPartitions: Set<Int> = []
+    private var counts: [MessageCount.Key: UInt64] = [:]
+    private var baseCounts: [MessageCount] = []
+
+    init(at time: UInt64) { self.time = time }
+
+    /// Adds a partition at its base backup. Dependencies on partitions that are never added are ignored.
+    mutating func start(_ partition: Int, at log: Log, counts: [MessageCount]) {
+        logs[partition] = log
+        baseCounts += counts
+        raise(counts)
+    }
+
+    /// The dependencies of base backups that the cut does not satisfy.
+    var conflicts: [MessageCount.Key] { baseCounts.filter { !isSatisfied($0, at: .max) }.map(\.key) }
+
+    mutating func expect(_ position: UInt64, of partition: Int) {
+        if position > logs[partition]?.expected ?? .max { logs[partition]?.expected = position }
+    }
+
+    /// Adds consecutive records of one partition. Runs can overlap, and arrive in any order.
+    mutating func add(_ run: Run) {
+        guard let first = run.first?.record, first.time <= time else { return }
+        let partition = Int(first.partition.rawValue)
+        guard logs[partition]?.isClosed == false, var log = logs.removeValue(forKey: partition) else {
+            return
+        }
+        log.early.append(run)
+        while let index = log.early.firstIndex(where: { $0[0].record.position.rawValue &- 1 <= log.position })
+        {
+            for entry in log.early.remove(at: index) where entry.record.position.rawValue > log.position {
+                if entry.record.time > time { log.isClosed = true }
+                guard !log.isClosed, entry.record.previousHash == log.hash else {
+                    log.expected = max(log.expected, entry.record.position.rawValue)
+                    break
+                }
+                (log.position, log.hash) = (entry.record.position.rawValue, entry.record.hash)
+                log.blocked.append(entry)
+                blockedBytes += entry.record.bytes.count
+            }
+        }
+        logs[partition] = log
+        blockedPartitions.insert(partition)
+    }
+
+    /// Accepts all records whose dependencies are satisfied.
+    mutating func advance() {
+        var before: Int
+        repeat {
+            before = acceptedBytes
+            for partition in blockedPartitions { advance(partition) }
+        } while acceptedBytes > before
+        while blockedBytes > Self.blockedBytesMax,
+            let (partition, log) = logs.max(by: { $0.value.blocked.count < $1.value.blocked.count }),
+            log.blocked.count > 1
+        {
+            blockedBytes -= log.blocked.dropFirst().reduce(0) { $0 + $1.record.bytes.count }
+            logs[partition]?.blocked = Array(log.blocked.prefix(1))[...]
+            logs[partition]?.isClosed = true
+        }
+    }
+
+    private mutating func advance(_ partition: Int) {
+        guard var blocked = logs[partition]?.blocked else { return }
+        var records: [SealedRecord] = []
+        while let (record, counts) = blocked.first, counts.allSatisfy({ isSatisfied($0, at: record.time) }) {
+            blocked = blocked.dropFirst()
+            raise(counts)
+            records.append(record)
+            acceptedBytes += record.bytes.count
+            blockedBytes -= record.bytes.count
+        }
+        if blocked.isEmpty { blockedPartitions.remove(partition) }
+        guard let last = records.last else { return }
+        accepted[partition, default: []] += records
+        logs[partition]?.blocked = blocked.isEmpty ? [] : blocked
+        logs[partition]?.time = last.time
+    }
+
+    /// Removes the accepted records, which must be applied.
+    mutating func takeAccepted() -> [Int: [SealedRecord]] {
+        acceptedBytes = 0
+        return exchange(&accepted, with: [:])
+    }
+
+    private func isSatisfied(_ count: MessageCount, at time: UInt64) -> Bool {
+        guard let bound = count.key.bound, counts[bound] ?? 0 < count.value else { return true }
+        return logs[bound.partition].map { time < $0.forkedAt } ?? true
+    }
+
+    private mutating func raise(_ new: [MessageCount]) {
+        for count in new { counts[count.key] = max(counts[count.key] ?? 0, count.value) }
+    }
+}

@@ -1,0 +1,79 @@
+import ApusBase
+import Foundation
+
+/// Describes the partitions that one node ships. A node starts a new generation when its partitions, their base
+/// backups, the access tokens or the settings change. Each `Segment` belongs to one generation.
+///
+/// All times of a continuous backup are in microseconds since 1970.
+package struct Generation: Codable, Sendable {
+    struct Name: Hashable, Comparable, Sendable, CustomStringConvertible {
+        var time: UInt64
+        var node: UInt64
+
+        var description: String { "\(time)-\(node)" }
+        static func < (a: Self, b: Self) -> Bool { (a.time, a.node) < (b.time, b.node) }
+    }
+
+    /// A copy of one partition's state store.
+    struct Base: Codable, Hashable, Sendable {
+        /// A time at which the copy was current.
+        var time: UInt64
+        /// Nil if the partition was empty.
+        var part: BackupManifest.Part?
+
+        var position: UInt64 { part?.position ?? 0 }
+        var hash: UInt64 { part.flatMap { UInt64($0.hash, radix: 16) } ?? 0 }
+    }
+
+    /// A break in a partition's shipped log. It lasts until the next base backup.
+    struct Gap: Codable, Hashable, Sendable {
+        /// The last time that can be restored.
+        var after: UInt64
+        /// The position after which shipping resumed.
+        var position: UInt64
+        /// Whether the partition itself lost records that were shipped, as in a forced promotion.
+        var isFork: Bool
+    }
+
+    struct Entry: Codable, Sendable {
+        /// The owner's epoch, which exposes the late uploads of a former owner. It is 0 on a single node.
+        var epoch: UInt64
+        /// Nil during a gap.
+        var base: Base?
+        /// The most recent gap, even if it has ended.
+        var gap: Gap?
+        /// The last shipped record. Its hash is unknown directly after a gap.
+        var position: UInt64
+        var hash: UInt64?
+        /// All records that were committed before this time have been shipped.
+        var completeAt: UInt64
+
+        mutating func beginGap(resumingAfter position: LogPosition, isFork: Bool) {
+            let open = base == nil ? gap : nil
+            gap = Gap(
+                after: open?.after ?? completeAt, position: position.rawValue,
+                isFork: isFork || open?.isFork == true)
+            (base, self.position, hash) = (nil, position.rawValue, nil)
+        }
+    }
+
+    /// The cluster's identity, access tokens and settings. It lists no parts.
+    var manifest: BackupManifest
+    /// The format version that the node's data directory is marked with.
+    var version: UInt8?
+    /// The entries by partition number.
+    var entries: [Int: Entry] = [:]
+
+    package var files: [String] { entries.values.flatMap { $0.base?.part?.files ?? [] } }
+
+    /// Returns nil if the file is damaged.
+    package static func decode(_ bytes: [UInt8]) -> Generation? {
+        guard let found = try? JSONDecoder().decode(Self.self, from: Data(bytes)),
+            found.manifest.origin != nil,
+            found.entries.allSatisfy({
+                0..<found.manifest.partitions ~= $0 && $1.base?.part?.isValid != false
+            })
+        else { return nil }
+        return found
+    }
+}

@@ -1,0 +1,64 @@
+import ApusBase
+import ApusStorage
+
+/// A count of one message stream between two partitions, as `OutboxCore` and `InboxCore` store it.
+///
+/// A cut is consistent if every stream has deleted ≤ received ≤ sent (W60). A message that is deleted but not
+/// received would be lost. One that is received but not sent would be sent again.
+struct MessageCount: Sendable {
+    enum Stage: Sendable { case sent, received, deleted }
+
+    struct Key: Hashable, Sendable {
+        var stage: Stage
+        var flow: UInt8
+        /// The partition that stores the count.
+        var partition: Int
+        var peer: Int
+
+        /// The peer's count that must be at least as high.
+        var bound: Key? {
+            guard stage != .sent else { return nil }
+            return Key(
+                stage: stage == .deleted ? .received : .sent, flow: flow, partition: peer, peer: partition)
+        }
+    }
+
+    var key: Key
+    var value: UInt64
+
+    /// Returns the counts that an item of a partition implies.
+    static func all(
+        inItem id: [UInt8], _ body: [UInt8], _ space: ItemSpace, of partition: Int
+    ) throws -> [Self] {
+        guard space == .inbox && id.count == 5 || space == .outbox && id.count == 13 else { return [] }
+        let peer = id[1..<5].reduce(0) { $0 << 8 | Int($1) }
+        var value = id[5...].reduce(0) { $0 << 8 | UInt64($1) }
+        let stages: [Stage] = space == .inbox ? [.received] : value == 0 ? [.sent, .deleted] : [.sent]
+        if value == 0 {
+            var reader = ByteReader(Array(body.dropFirst()))
+            value = try reader.varint()
+        }
+        return stages.map {
+            Self(key: Key(stage: $0, flow: id[0], partition: partition, peer: peer), value: value)
+        }
+    }
+
+    /// Returns the counts that a record changes.
+    static func all(in record: SealedRecord) throws -> [Self] {
+        guard record.bytes[1] == JournalRecord.Kind.turn.rawValue else { return [] }
+        var (counts, turn) = ([Self](), try TurnBody.Reader(record.bytes, from: JournalRecord.headerBytes))
+        let partition = Int(record.partition.rawValue)
+        while let operation = try turn.next() {
+            guard case .ofPartition(.put(let space, let id, let body)) = operation else { continue }
+            counts += try all(inItem: id, body, space, of: partition)
+            guard space == .completion else { continue }
+            // A restored node may finish a staged `SplitRecord`, so its incoming message must be in the cut.
+            for case .ofPartition(.put(.inbox, let id, let body)) in try TurnBody.decode(
+                Array(body.dropFirst(2))
+            ).operations {
+                counts += try all(inItem: id, body, .inbox, of: partition)
+            }
+        }
+        return counts
+    }
+}

@@ -1,0 +1,106 @@
+import ApusBase
+import ApusStorage
+import Synchronization
+
+/// Keeps the newest records of a node's own partitions in memory until they are shipped. When it is full, it
+/// drops records, and the shipper reads them from the journal instead. It is thread-safe.
+package final class RecordTap: Sendable {
+    struct Ownership: Equatable, Sendable {
+        var epoch: Epoch
+        var committed: LogPosition
+        /// Whether the log was empty when the epoch began.
+        var wasEmpty: Bool
+        var isServing: Bool = false
+    }
+
+    private struct State {
+        var owned: [Ownership?]
+        var records: [[SealedRecord]]
+        var bytes: Int = 0
+    }
+
+    private let state: Mutex<State>
+    private let bytesMax: Int
+
+    init(partitionCount: Int, bytesMax: Int) {
+        self.bytesMax = bytesMax
+        state = Mutex(
+            State(
+                owned: Array(repeating: nil, count: partitionCount),
+                records: Array(repeating: [], count: partitionCount)))
+    }
+
+    package func lead(_ partition: PartitionID, _ epoch: Epoch, after end: LogPosition) {
+        replace(
+            Int(partition.rawValue), with: Ownership(epoch: epoch, committed: end, wasEmpty: end == .zero))
+    }
+
+    package func serve(_ partition: PartitionID, _ epoch: Epoch) {
+        let index = Int(partition.rawValue)
+        state.withLock { if $0.owned[index]?.epoch == epoch { $0.owned[index]?.isServing = true } }
+    }
+
+    package func standDown(_ partition: PartitionID, _ epoch: Epoch) {
+        let index = Int(partition.rawValue)
+        if ownership(of: index)?.epoch ?? epoch <= epoch { replace(index, with: nil) }
+    }
+
+    package func commit(_ partition: PartitionID, through position: LogPosition) {
+        let index = Int(partition.rawValue)
+        state.withLock {
+            if $0.owned[index]?.committed ?? position < position { $0.owned[index]?.committed = position }
+        }
+    }
+
+    package func append(_ records: [SealedRecord]) {
+        state.withLock { state in
+            guard state.bytes < bytesMax else { return }
+            for record in records where state.owned[Int(record.partition.rawValue)]?.epoch == record.epoch {
+                state.records[Int(record.partition.rawValue)].append(record)
+                state.bytes += record.bytes.capacity
+            }
+        }
+    }
+
+    /// The partitions that the node serves.
+    var served: [Int: Ownership] {
+        var served: [Int: Ownership] = [:]
+        for case (let index, let own?) in state.withLock({ $0.owned }).enumerated() where own.isServing {
+            served[index] = own
+        }
+        return served
+    }
+
+    func ownership(of partition: Int) -> Ownership? { state.withLock { $0.owned[partition] } }
+
+    /// Removes and returns the consecutive records after a position, and discards earlier ones.
+    func take(_ partition: Int, after position: UInt64, through end: LogPosition) -> [SealedRecord] {
+        let (all, range) = state.withLock { state in
+            let all = state.records[partition]
+            let start = all.firstIndex { $0.position.rawValue > position } ?? all.count
+            var next = start
+            while next < all.count, all[next].position <= end,
+                all[next].position.rawValue - position == next - start + 1
+            {
+                next += 1
+            }
+            state.records[partition] = Array(all[next...])
+            return (all, start..<next)
+        }
+        release(all[..<range.upperBound])
+        return range == all.indices ? all : Array(all[range])
+    }
+
+    private func replace(_ partition: Int, with ownership: Ownership?) {
+        let dropped = state.withLock { state in
+            state.owned[partition] = ownership
+            return exchange(&state.records[partition], with: [])
+        }
+        release(dropped[...])
+    }
+
+    private func release(_ records: ArraySlice<SealedRecord>) {
+        let bytes = records.reduce(0) { $0 + $1.bytes.capacity }
+        state.withLock { $0.bytes -= bytes }
+    }
+}

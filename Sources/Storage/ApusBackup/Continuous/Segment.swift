@@ -1,0 +1,75 @@
+import ApusBase
+import ApusStorage
+
+/// One upload of committed records, from any of a node's partitions.
+package struct Segment: Sendable {
+    struct Name: Hashable, Sendable {
+        var generation: Generation.Name
+        /// Counts from 0 in each generation.
+        var sequence: UInt64
+        /// The time of the oldest record.
+        var start: UInt64
+        /// The time at which the segment was assembled. No record is newer.
+        var end: UInt64
+    }
+
+    private static let version: UInt8 = 1
+
+    /// The generation's partitions have shipped all records that were committed before this time.
+    var completeAt: UInt64 = 0
+    /// The last record of each partition in this and all earlier segments of the generation. A new owner
+    /// therefore reads only the last segment.
+    var ends: [Int: (position: UInt64, hash: UInt64)] = [:]
+    /// Consecutive records of one partition each.
+    var runs: [[SealedRecord]] = []
+
+    package func encoded() -> [UInt8] {
+        let size = runs.reduce(0) { $1.reduce($0) { $0 + $1.bytes.count } }
+        var writer = ByteWriter(capacity: size + 32 * (ends.count + 1))
+        writer.byte(Self.version)
+        writer.varint(completeAt)
+        writer.varint(ends.count)
+        for (partition, end) in ends.sorted(by: { $0.key < $1.key }) {
+            writer.varint(partition)
+            writer.varint(end.position)
+            writer.fixed(end.hash)
+        }
+        writer.varint(runs.count)
+        for run in runs { writer.varint(run.count) }
+        // Records have their own checksums.
+        writer.fixed(XXH64.hash(writer.bytes))
+        for run in runs { for record in run { writer.raw(record.bytes) } }
+        return writer.bytes
+    }
+
+    package static func decode(_ bytes: [UInt8]) throws(WireError) -> Segment {
+        var reader = ByteReader(bytes)
+        let found = try reader.byte()
+        guard found == version else {
+            throw .version(what: "backup segment", found: UInt64(found), newest: UInt64(version))
+        }
+        var segment = Segment(completeAt: try reader.varint())
+        for _ in 0..<(try reader.count("partitions", limit: bytes.count)) {
+            let partition = Int(clamping: try reader.varint())
+            segment.ends[partition] = (try reader.varint(), try reader.fixed())
+        }
+        var counts: [UInt64] = []
+        for _ in 0..<(try reader.count("runs", limit: bytes.count)) { counts.append(try reader.varint()) }
+        let checksum = XXH64.hash(Array(bytes[..<reader.offset]))
+        guard try reader.fixed(UInt64.self) == checksum else { throw .checksum(what: "backup segment") }
+        for count in counts where count > 0 {
+            var run: [SealedRecord] = []
+            for _ in 0..<count {
+                let start = reader.offset
+                let (header, _, hash) = try JournalRecord.verify(&reader, from: bytes)
+                run.append(
+                    SealedRecord(
+                        partition: header.partition, position: header.position, hash: hash,
+                        bytes: Array(bytes[start..<reader.offset])))
+            }
+            segment.runs.append(run)
+        }
+        try reader.finish()
+        return segment
+    }
+}

@@ -1,0 +1,217 @@
+import ApusBase
+import ApusProtocol
+import ApusReplicationCore
+import ApusStorage
+import Foundation
+
+/// The rounds of a `ContinuousBackup`. Only one task uses it.
+struct Shipper {
+    /// The size at which a segment is full, and the next round starts without a pause.
+    private static let segmentBytes: Int = 64 << 20
+
+    private let backup: ContinuousBackup
+    private let timeline: Timeline
+    /// The progress of each partition once `uploads` is empty.
+    private var entries: [Int: Generation.Entry] = [:]
+    /// The files to write, in order. A failed upload is repeated unchanged.
+    private var uploads: [(file: String, bytes: [UInt8])] = []
+    private var generation: (name: Generation.Name, contents: Generation)?
+    private var needsGeneration: Bool = false
+    private var segment: Segment = Segment()
+    private var sequence: UInt64 = 0
+    /// The latest time in a file name. Names must not go backward, even if the clock does.
+    private var lastTime: UInt64 = 0
+    private var bases: BaseBackups?
+    /// When to publish the finished base backups of a running round, or else to allow the next round.
+    private var basesDue: ContinuousClock.Instant = .now
+    private var baseFailures: Int = 0
+    private var bytesSinceBases: Int = 0
+    private var nextFolderCheck: ContinuousClock.Instant = .now
+
+    init(_ backup: ContinuousBackup) { (self.backup, timeline) = (backup, backup.timeline) }
+
+    /// Ships the committed records.
+    /// - Returns: Whether more records are waiting.
+    mutating func performRound(_ tasks: inout DiscardingTaskGroup) async throws -> Bool {
+        try await upload()
+        try await checkFolder()
+        let (start, now, served) = (ContinuousClock.now, backup.now(), backup.tap.served)
+        try await adopt(served, now: now)
+        collectBases()
+        let isFull = try await assemble(served, now: now)
+        try await upload()
+        startBases(now: now, &tasks)
+        let isComplete = entries.values.allSatisfy { $0.base != nil }
+        let oldest = min(now, entries.values.map(\.completeAt).min() ?? now)
+        if isComplete { backup.didShip(isFull ? nil : served, asOf: start - .microseconds(now - oldest)) }
+        return isFull
+    }
+
+    private mutating func upload() async throws {
+        while let (file, bytes) = uploads.first {
+            try Task.checkCancellation()
+            try await timeline.write(bytes, to: file)
+            uploads.removeFirst()
+            backup.didUpload(bytes: bytes.count)
+        }
+    }
+
+    /// Creates the timeline. Repeats this if the folder is emptied or replaced, which uploads alone cannot detect.
+    private mutating func checkFolder() async throws {
+        guard nextFolderCheck <= .now else { return }
+        if let name = generation?.name, !entries.isEmpty,
+            try await timeline.store.read(timeline.file(name), range: 0..<1) == nil
+        {
+            backup.didFindGap("its files were deleted")
+            (generation, entries) = (nil, [:])
+        }
+        if generation == nil {
+            try await timeline.store.create()
+            try await timeline.store.requireMatchingKey()
+            if try await timeline.marker() == nil {
+                try await timeline.write(Timeline.Marker(startedAt: backup.now()))
+            }
+        }
+        nextFolderCheck = .now + backup.settings.interval * 60
+    }
+
+    /// Drops the partitions that have moved away, and continues new ones where their previous owners stopped.
+    private mutating func adopt(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws {
+        let isMember = backup.store.identity.role == .member
+        func epoch(_ own: RecordTap.Ownership) -> UInt64 { isMember ? own.epoch.rawValue : 0 }
+        for (partition, entry) in entries where served[partition].map(epoch) != entry.epoch {
+            (entries[partition], needsGeneration) = (nil, true)
+        }
+        let new = served.filter { entries[$0.key] == nil }
+        guard !new.isEmpty else { return }
+        let progress = try await timeline.progress(of: Set(new.keys))
+        (lastTime, needsGeneration) = (max(lastTime, progress.time), true)
+        for (partition, own) in new {
+            var entry =
+                progress.entries[partition]
+                ?? Generation.Entry(
+                    epoch: 0, base: own.wasEmpty ? .init(time: now) : nil, position: 0, hash: 0, completeAt: 0
+                )
+            entry.epoch = epoch(own)
+            if entry.base == nil { entry.beginGap(resumingAfter: own.committed, isFork: false) }
+            entries[partition] = entry
+        }
+    }
+
+    /// Queues the next segment, and before it a new generation if necessary.
+    /// - Returns: Whether the segment is full.
+    private mutating func assemble(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws -> Bool {
+        var (runs, room, gaps) = ([Int: [SealedRecord]](), Self.segmentBytes, 0)
+        for (partition, entry) in entries.sorted(by: { $0.value.completeAt < $1.value.completeAt }) {
+            guard let own = served[partition], own.committed.rawValue != entry.position, room > 0 else {
+                continue
+            }
+            let run = await records(of: partition, after: entry.position, through: own.committed, room: &room)
+            if let first = run.first, first.previousHash == entry.hash ?? first.previousHash {
+                runs[partition] = run
+            } else if backup.tap.ownership(of: partition)?.epoch == own.epoch {
+                let isFork = !run.isEmpty || own.committed.rawValue < entry.position
+                entries[partition]?.beginGap(resumingAfter: own.committed, isFork: isFork)
+                (needsGeneration, gaps) = (true, gaps + 1)
+            }
+        }
+        // A store that is closing returns no records, which is not a gap.
+        try Task.checkCancellation()
+        if gaps > 0 { backup.didFindGap("the journal cannot continue \(gaps) partitions") }
+        lastTime = max(lastTime, now)
+        try queueGeneration()
+        for (partition, var entry) in entries {
+            if let last = runs[partition]?.last {
+                (entry.position, entry.hash) = (last.position.rawValue, last.hash)
+                segment.ends[partition] = (last.position.rawValue, last.hash)
+                (entry.completeAt, lastTime) = (max(entry.completeAt, last.time), max(lastTime, last.time))
+            }
+            if entry.position == served[partition]?.committed.rawValue { entry.completeAt = now }
+            entries[partition] = entry
+        }
+        guard let generation, let start = runs.values.map({ $0[0].time }).min() else { return false }
+        var next = segment
+        (next.runs, next.completeAt) = (Array(runs.values), entries.values.map(\.completeAt).min() ?? 0)
+        let name = Segment.Name(generation: generation.name, sequence: sequence, start: start, end: lastTime)
+        uploads.append((timeline.file(name), next.encoded()))
+        sequence += 1
+        bytesSinceBases += Self.segmentBytes - room
+        return room <= 0
+    }
+
+    /// Returns as many consecutive records as memory and the journal still have.
+    private func records(
+        of partition: Int, after position: UInt64, through end: LogPosition, room: inout Int
+    ) async -> [SealedRecord] {
+        var (run, last, id) = ([SealedRecord](), LogPosition(rawValue: position), PartitionID(partition))
+        while last < end, room > 0 {
+            var next = backup.tap.take(partition, after: last.rawValue, through: end)
+            if next.isEmpty {
+                // Small reads, because the journal thread cannot commit meanwhile.
+                let read: [LogRecord]? = await withCheckedContinuation { continuation in
+                    backup.store.readLog(of: id, after: last, bytesMax: 256 << 10) {
+                        continuation.resume(returning: $0)
+                    }
+                }
+                next = (read ?? []).map { SealedRecord($0, in: id) }.filter { $0.position <= end }
+            }
+            guard next.first?.position == last.next, let newest = next.last else { break }
+            room -= next.reduce(0) { $0 + $1.bytes.count }
+            last = newest.position
+            if run.isEmpty { run = next } else { run += next }
+        }
+        return run
+    }
+
+    private mutating func queueGeneration() throws {
+        let identity = backup.store.identity
+        let next = Generation(
+            manifest: backup.manifest(), version: identity.markedVersion?.rawValue, entries: entries)
+        if let old = generation?.contents, !entries.isEmpty,
+            old.version != next.version || old.manifest.accessTokens != next.manifest.accessTokens
+                || old.manifest.settings != next.manifest.settings
+        {
+            needsGeneration = true
+        }
+        guard needsGeneration else { return }
+        lastTime += 1
+        let name = Generation.Name(time: lastTime, node: identity.node.rawValue)
+        uploads.append((timeline.file(name), Array(try JSONEncoder().encode(next))))
+        (generation, needsGeneration, segment, sequence) = ((name, next), false, Segment(), 0)
+    }
+
+    // MARK: Base backups
+
+    private mutating func startBases(now: UInt64, _ tasks: inout DiscardingTaskGroup) {
+        guard bases == nil, basesDue <= .now else { return }
+        let interval = UInt64(backup.settings.baseInterval.wholeMicroseconds)
+        func age(_ entry: Generation.Entry) -> UInt64 { now - min(now, entry.base?.time ?? now) }
+        // The amount of records to replay determines how long a restore takes.
+        let isLong =
+            bytesSinceBases > max(1 << 30, entries.values.reduce(0) { $0 + ($1.base?.part?.bytes ?? 0) })
+        let isDue = entries.values.contains { $0.position > $0.base?.position ?? 0 && age($0) >= interval }
+        let selected = entries.filter { $1.base == nil || isLong || isDue && age($1) >= interval / 2 }
+        guard !selected.isEmpty else { return }
+        if isLong || isDue { bytesSinceBases = 0 }
+        let round = BaseBackups(backup)
+        (bases, basesDue) = (round, .now + .seconds(60))
+        tasks.addTask { await round.run(selected) }
+    }
+
+    private mutating func collectBases() {
+        let succeeded = bases?.succeeded
+        guard let bases, succeeded != nil || basesDue <= .now else { return }
+        for (partition, new) in bases.takeFinished() {
+            guard var entry = entries[partition], entry.epoch == new.epoch, entry.gap == new.gap else {
+                continue
+            }
+            entry.base = new.base
+            if entry.position == new.base?.position { entry.hash = new.base?.hash }
+            (entries[partition], needsGeneration) = (entry, true)
+        }
+        basesDue = .now + .seconds(60)
+        guard let succeeded else { return }
+        baseFailures = succeeded ? 0 : min(baseFailures + 1, 8)
+        (self.bases, basesDue) = (nil, .now + backup.settings.interval * ((1 << baseFailures) - 1))
+    }
+}

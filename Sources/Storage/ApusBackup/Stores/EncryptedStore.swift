@@ -1,0 +1,95 @@
+import ApusCrypto
+import ApusTransport
+import Foundation
+
+/// Encrypts the files of a backup folder with the operator's key.
+///
+/// A file consists of `APUSENC1`, an 8-byte key ID, a 24-byte salt and an AES-256-GCM message. The message's key
+/// depends on the salt and the file name, so files cannot be exchanged unnoticed.
+package struct EncryptedStore: BackupStore {
+    fileprivate static let magic: [UInt8] = Array("APUSENC1".utf8)
+    private static let headerBytes: Int = 40
+
+    let base: any BackupStore
+    /// The magic bytes and the key ID.
+    fileprivate let prefix: [UInt8]
+    private let secret: [UInt8]
+
+    package var location: String { base.location }
+    package var scratchDirectory: String { base.scratchDirectory }
+
+    package init(_ base: any BackupStore, keyFile: String) throws(OperatorFailure) {
+        guard let data = try? FileHandle(forReadingAtPath: keyFile)?.read(upToCount: 4_097) else {
+            throw .ended("the backup key file \(keyFile) is missing, unreadable or empty")
+        }
+        // An editor may add a line break or a byte order mark when the key is saved again.
+        let padding = CharacterSet.whitespacesAndNewlines.union(CharacterSet(charactersIn: "\u{FEFF}"))
+        secret =
+            String(validating: data, as: UTF8.self).map { Array($0.trimmingCharacters(in: padding).utf8) }
+            ?? Array(data)
+        guard secret.count >= 32, data.count <= 4_096 else {
+            throw .ended(
+                "the backup key in \(keyFile) must have 32 to 4096 bytes; use `openssl rand -hex 32`")
+        }
+        self.base = base
+        prefix = Self.magic + HashFunction.sha256.hmac(Self.magic, key: secret).prefix(8)
+    }
+
+    package func create() async throws(OperatorFailure) { try await base.create() }
+    package func sync(_ directory: String) async throws(OperatorFailure) { try await base.sync(directory) }
+    package func delete(_ name: String) async throws(OperatorFailure) { try await base.delete(name) }
+
+    package func list(_ directory: String) async throws(OperatorFailure) -> [String: StoredFile] {
+        try await base.list(directory).mapValues {
+            StoredFile(bytes: $0.bytes - Self.headerBytes - AESGCM.tagBytes, modified: $0.modified)
+        }
+    }
+
+    package func read(_ name: String, range: Range<Int>?) async throws(OperatorFailure) -> [UInt8]? {
+        guard let file = try await base.read(name) else { return nil }
+        guard let bytes = decrypt(file, named: name)
+        else { throw .ended("\(path(name)) is damaged, or was not encrypted with this backup key") }
+        return range.map { Array(bytes.dropFirst($0.lowerBound).prefix($0.count)) } ?? bytes
+    }
+
+    package func write(_ bytes: [UInt8], to name: String) async throws(OperatorFailure) {
+        let header = prefix + (prefix.count..<Self.headerBytes).map { _ in UInt8.random(in: 0 ... .max) }
+        guard let sealed = cipher(header, name).seal(bytes) else {
+            throw .ended("cannot encrypt \(path(name))")
+        }
+        try await base.write(header + sealed, to: name)
+    }
+
+    func decrypt(_ file: [UInt8], named name: String) -> [UInt8]? {
+        cipher(Array(file.prefix(Self.headerBytes)), name).open(file.dropFirst(Self.headerBytes))
+    }
+
+    private func cipher(_ header: [UInt8], _ name: String) -> AESGCM {
+        AESGCM(singleUseKey: HashFunction.sha256.hmac(header + name.utf8, key: secret))
+    }
+}
+
+extension BackupStore {
+    /// Throws unless the existing backups use this store's key, or no key if it has none. Backups share files, so
+    /// a writer with another key would destroy the earlier ones.
+    package func requireMatchingKey() async throws(OperatorFailure) {
+        let encrypted = self as? EncryptedStore
+        let files: any BackupStore = encrypted?.base ?? self
+        let names =
+            try await files.list("").keys.filter { $0.hasSuffix("Z.json") }.sorted()
+            + Timeline.all(in: files).map(\.markerFile)
+        for name in names {
+            let start = try await files.read(name, range: 0..<16) ?? []
+            let found = start.starts(with: EncryptedStore.magic) ? start : nil
+            guard found != nil || start.first == UInt8(ascii: "{") else { continue }
+            if found == encrypted?.prefix { return }
+            let problem =
+                switch (found, encrypted) {
+                case (nil, _): "not encrypted; omit the backup key, or use another folder"
+                case (_, nil): "encrypted; pass --backup-key-file FILE or set APUS_BACKUP_KEY_FILE"
+                default: "encrypted with another key; use that key, or another folder"
+                }
+            throw .ended("the backups in \(location) are \(problem)")
+        }
+    }
+}

@@ -1,0 +1,24 @@
+import ApusBase
+
+extension StagedBackup {
+    /// Returns the bytes of an empty state store. `scratch` is an unused path.
+    package static func emptyStateStore(scratch: String) throws(StoreError) -> [UInt8] {
+        try StateFile.template(scratch: scratch)
+    }
+
+    /// Applies the next records to a downloaded state store. The file is not synced until it is staged.
+    package static func replay(
+        _ records: [SealedRecord], into path: String, version: FormatVersion?
+    ) throws(StoreError) {
+        defer { try? StoreFile.remove(path + "-wal") }
+        let file = try StateFile(path: path, what: path)
+        try file.attempt { () throws(SQLiteError) in
+            try file.connection.execute("PRAGMA synchronous=OFF; PRAGMA cache_size=-16384")
+        }
+        if let version { try file.raiseVersion(to: Int(version.rawValue)) }
+        for start in stride(from: 0, to: records.count, by: 4_096) {
+            try file.apply(Array(records[start...].prefix(4_096)))
+        }
+        try file.checkpoint(emptying: true)
+    }
+}
