@@ -87,16 +87,16 @@ struct ValueLayout: Sendable {
     static func mutableClass(in root: Any.Type) -> Any.Type? {
         var (open, seen) = ([root], Set<ObjectIdentifier>())
         while let type = open.popLast(), seen.count < 1_000 {
-            guard seen.insert(ObjectIdentifier(type)).inserted, type is any Encodable.Type,
+            guard seen.insert(ObjectIdentifier(type)).inserted, let encodable = type as? any Encodable.Type,
                 !leaves.contains(where: { $0 == type })
             else { continue }
-            if type is AnyClass, _openExistential(type, do: hasMutableProperty) { return type }
+            if type is AnyClass, hasMutableProperty(encodable) { return type }
             open += (type as? any ValueContainer.Type)?.contents ?? fields(of: type)?.map(\.type) ?? []
         }
         return nil
     }
 
-    private static func hasMutableProperty<Object>(_: Object.Type) -> Bool {
+    private static func hasMutableProperty<Object: Encodable>(_: Object.Type) -> Bool {
         var isMutable = false
         #if os(Linux)
         // `.classType` and `.ignoreUnknown`, which Swift 6 rejects because they are mutable globals.
