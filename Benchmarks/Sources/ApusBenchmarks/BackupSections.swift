@@ -4,7 +4,8 @@ import ApusServer
 import Foundation
 
 extension Sections {
-    /// Measures the cost of a continuous backup to a local folder, and the speed of a restore from its records.
+    /// Measures the cost of a continuous backup to a local folder, and the speed of a restore from its
+    /// records.
     @Sendable static func shipping() async throws -> [BenchResult] {
         let store = LocalStore(location: BenchNode.freshDirectory())
         defer { try? FileManager.default.removeItem(atPath: store.location) }

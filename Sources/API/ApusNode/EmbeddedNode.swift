@@ -43,8 +43,8 @@ extension ApusNode {
         /// The memory that the whole process may use. The node sizes its limits to fit, and rejects new
         /// actors at 90% of it. By default, an embedded node does not watch the process's memory.
         public var memoryBytesMax: Int?
-        /// The folder or `s3://BUCKET/PREFIX` to which the node backs up every change. The S3 settings come from
-        /// the environment.
+        /// The folder or `s3://BUCKET/PREFIX` to which the node backs up every change. The S3 settings come
+        /// from the environment.
         public var backupLocation: String?
         /// A file with the key that encrypts the backup.
         public var backupKeyFile: String?

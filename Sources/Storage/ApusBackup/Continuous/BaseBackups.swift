@@ -4,8 +4,8 @@ import ApusStorage
 import ApusTransport
 import Synchronization
 
-/// One round of base backups. It runs beside the shipping of records, and copies each partition on its own, so
-/// messages are never paused.
+/// One round of base backups. It runs beside the shipping of records, and copies each partition on its own,
+/// so messages are never paused.
 final class BaseBackups: Sendable {
     private let backup: ContinuousBackup
     private let state: Mutex<(finished: [Int: Generation.Entry], succeeded: Bool?)> = Mutex(([:], nil))

@@ -100,7 +100,8 @@ package struct Catalog: Sendable {
         return chain
     }
 
-    /// Lists the segments that lead from the last base backup of each chain to a time, in the order of upload.
+    /// Lists the segments that lead from the last base backup of each chain to a time, in the order of
+    /// upload.
     func segments(of chains: [Int: Chain], through time: UInt64) async throws -> [Segment.Name] {
         var starts: [Generation.Name: UInt64] = [:]
         for chain in chains.values {

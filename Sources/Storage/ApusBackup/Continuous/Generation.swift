@@ -1,8 +1,8 @@
 import ApusBase
 import Foundation
 
-/// Describes the partitions that one node ships. A node starts a new generation when its partitions, their base
-/// backups, the access tokens or the settings change. Each `Segment` belongs to one generation.
+/// Describes the partitions that one node ships. A node starts a new generation when its partitions, their
+/// base backups, the access tokens or the settings change. Each `Segment` belongs to one generation.
 ///
 /// All times of a continuous backup are in microseconds since 1970.
 package struct Generation: Codable, Sendable {

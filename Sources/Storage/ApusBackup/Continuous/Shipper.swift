@@ -56,7 +56,8 @@ struct Shipper {
         }
     }
 
-    /// Creates the timeline. Repeats this if the folder is emptied or replaced, which uploads alone cannot detect.
+    /// Creates the timeline. Repeats this if the folder is emptied or replaced, which uploads alone cannot
+    /// detect.
     private mutating func checkFolder() async throws {
         guard nextFolderCheck <= .now else { return }
         if let name = generation?.name, !entries.isEmpty,
@@ -126,6 +127,8 @@ struct Shipper {
                 segment.ends[partition] = (last.position.rawValue, last.hash)
                 (entry.completeAt, lastTime) = (max(entry.completeAt, last.time), max(lastTime, last.time))
             }
+            // Free the records that were read from the journal, or skipped by a gap.
+            _ = backup.tap.take(partition, after: entry.position, through: .zero)
             if entry.position == served[partition]?.committed.rawValue { entry.completeAt = now }
             entries[partition] = entry
         }

@@ -1,8 +1,8 @@
 import ApusTransport
 import Foundation
 
-/// The files of one continuous backup. A restored cluster keeps its ID but reuses log positions, so it starts a
-/// new timeline.
+/// The files of one continuous backup. A restored cluster keeps its ID but reuses log positions, so it starts
+/// a new timeline.
 package struct Timeline: Sendable {
     /// The file by which a timeline is found.
     struct Marker: Codable {
@@ -92,8 +92,8 @@ package struct Timeline: Sendable {
         return times
     }
 
-    /// Finds how far the previous owners shipped these partitions. A damaged file is skipped, which can only make
-    /// the result older.
+    /// Finds how far the previous owners shipped these partitions. A damaged file is skipped, which can only
+    /// make the result older.
     /// - Returns: The entries that exist, and the latest time that their files use.
     func progress(of partitions: Set<Int>) async throws -> (entries: [Int: Generation.Entry], time: UInt64) {
         let names = try await generations()
@@ -122,7 +122,8 @@ package struct Timeline: Sendable {
         return (found, time)
     }
 
-    /// Reads a file. Unlike a failed request, a file that cannot be decrypted yields no bytes instead of an error.
+    /// Reads a file. Unlike a failed request, a file that cannot be decrypted yields no bytes instead of an
+    /// error.
     func readUnlessDamaged(_ file: String) async throws -> [UInt8]? {
         guard let encrypted = store as? EncryptedStore else { return try await store.read(file) }
         return try await encrypted.base.read(file).map { encrypted.decrypt($0, named: file) ?? [] }

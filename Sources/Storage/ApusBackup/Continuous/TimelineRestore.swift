@@ -166,16 +166,16 @@ package struct TimelineRestore: Sendable {
         if let oldest = times.min() {
             warnings.append(
                 """
-                to keep messages consistent, \(times.count) partitions were restored to earlier times, back to \
-                \(Timeline.text(oldest))
+                to keep messages consistent, \(times.count) partitions were restored to earlier times, \
+                back to \(Timeline.text(oldest))
                 """)
         }
         let peers = Set(cut.conflicts.map(\.peer)).sorted()
         if !peers.isEmpty {
             warnings.append(
                 """
-                the partitions \(peers) lack records that others depend on, as after a forced promotion; some \
-                of their messages may be lost or repeated
+                the partitions \(peers) lack records that others depend on, as after a forced promotion; \
+                some of their messages may be lost or repeated
                 """)
         }
         return warnings

@@ -4,8 +4,8 @@ import Foundation
 
 /// Encrypts the files of a backup folder with the operator's key.
 ///
-/// A file consists of `APUSENC1`, an 8-byte key ID, a 24-byte salt and an AES-256-GCM message. The message's key
-/// depends on the salt and the file name, so files cannot be exchanged unnoticed.
+/// A file consists of `APUSENC1`, an 8-byte key ID, a 24-byte salt and an AES-256-GCM message. The message's
+/// key depends on the salt and the file name, so files cannot be exchanged unnoticed.
 package struct EncryptedStore: BackupStore {
     fileprivate static let magic: [UInt8] = Array("APUSENC1".utf8)
     private static let headerBytes: Int = 40
@@ -70,8 +70,8 @@ package struct EncryptedStore: BackupStore {
 }
 
 extension BackupStore {
-    /// Throws unless the existing backups use this store's key, or no key if it has none. Backups share files, so
-    /// a writer with another key would destroy the earlier ones.
+    /// Throws unless the existing backups use this store's key, or no key if it has none. Backups share
+    /// files, so a writer with another key would destroy the earlier ones.
     package func requireMatchingKey() async throws(OperatorFailure) {
         let encrypted = self as? EncryptedStore
         let files: any BackupStore = encrypted?.base ?? self

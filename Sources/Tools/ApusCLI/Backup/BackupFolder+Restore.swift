@@ -72,7 +72,8 @@ extension BackupFolder {
         return try await point(named: name(at: second, of: cluster))
     }
 
-    /// Throws if another copy of the cluster, such as a staging copy, was writing to the folder around that time.
+    /// Throws if another copy of the cluster, such as a staging copy, was writing to the folder around that
+    /// time.
     private static func requireNoRival(
         of catalog: Catalog, among older: ArraySlice<Catalog>, at time: UInt64
     ) throws {

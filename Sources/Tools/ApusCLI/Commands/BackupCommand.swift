@@ -280,8 +280,8 @@ struct BackupTime: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            Use the data as of this UTC time, such as "2027-01-31 14:30:05", instead of the newest. Without a \
-            continuous backup, use the last backup up to that time.
+            Use the data as of this UTC time, such as "2027-01-31 14:30:05", instead of the newest. \
+            Without a continuous backup, use the last backup up to that time.
             """,
             valueName: "time"))
     var at: String?
