@@ -365,7 +365,7 @@ import WorkflowTrials
             nil, StepLimit.concurrency("api", 5), .concurrency("other", 1), .rate("api", 9, per: .days(300)),
         ], [FormatVersion.v3, .current])
     func changedLimit(limit: StepLimit?, version: FormatVersion) async throws {
-        func script(_ limit: StepLimit?) -> LabActor.Script {
+        @Sendable func script(_ limit: StepLimit?) -> LabActor.Script {
             { workflow, _ in try await workflow.step("call", limit: limit) {} }
         }
         try await live(script(.rate("api", 1, per: .days(300)))) { node in
