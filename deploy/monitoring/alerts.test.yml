@@ -46,6 +46,9 @@ tests:
       - { series: 'apus_actors_quarantined_total{job="apus", instance="b:7420"}', values: 0+1x60 }
       - { series: 'apus_step_attempts_total{job="apus", instance="b:7420"}', values: 0+100x60 }
       - { series: 'apus_step_failures_total{job="apus", instance="b:7420"}', values: 0+90x60 }
+      - { series: 'apus_agent_answers_failed_total{job="apus", instance="b:7420"}', values: 0+1x60 }
+      - { series: 'apus_agent_answers_completed_total{job="apus", instance="b:7420"}', values: 0+1x60 }
+      - { series: 'apus_dead_letters_total{job="apus", instance="b:7420"}', values: 0+1x60 }
       - { series: 'apus_messages_undelivered_total{job="apus", instance="b:7420"}', values: 0+1x60 }
       - { series: 'apus_disk_free_bytes{job="apus", instance="b:7420"}', values: 9x60 }
       - { series: 'apus_disk_reserve_bytes{job="apus", instance="b:7420"}', values: 5x60 }
@@ -86,6 +89,16 @@ tests:
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: ticket }
             exp_annotations: { summary: "actors at b:7420 were parked because their code traps or blocks" }
+      - eval_time: 30m
+        alertname: ApusAnswersFail
+        exp_alerts:
+          - exp_labels: { job: apus, instance: "b:7420", severity: ticket }
+            exp_annotations: { summary: "more than a fifth of the agents' answers at b:7420 fail" }
+      - eval_time: 30m
+        alertname: ApusDeadLetters
+        exp_alerts:
+          - exp_labels: { job: apus, instance: "b:7420", severity: ticket }
+            exp_annotations: { summary: "messages at b:7420 were moved to a dead-letter queue" }
       - eval_time: 30m
         alertname: ApusStepsFail
         exp_alerts:

@@ -75,6 +75,18 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "more than half of the step attempts at {{ $labels.instance }} fail"
+      - alert: ApusAnswersFail
+        expr: >
+          rate(apus_agent_answers_failed_total[15m]) > 0.25 * rate(apus_agent_answers_completed_total[15m])
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "more than a fifth of the agents' answers at {{ $labels.instance }} fail"
+      - alert: ApusDeadLetters
+        expr: increase(apus_dead_letters_total[1h]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "messages at {{ $labels.instance }} were moved to a dead-letter queue"
       - alert: ApusMessagesUndelivered
         expr: increase(apus_messages_undelivered_total[1h]) > 0
         labels: { severity: ticket }

@@ -1,4 +1,4 @@
-import { type FormEvent, useState } from "react"
+import { type FormEvent, type ReactNode, useState } from "react"
 import { type AgentUse, type ChatMessage, type ToolPart, createApus } from "apus/react"
 import { nodes } from "./nodes.js"
 
@@ -30,7 +30,8 @@ export function Chat({ chatKey }: { chatKey: string }) {
       aria-busy={agent.status === "streaming"}>
       <div>
         {agent.hasOlder && <button onClick={() => agent.loadOlder()}>Show older messages</button>}
-        {agent.messages.map(message => <Message key={message.id} message={message} approve={agent.approve} />)}
+        {agent.messages.map((message, index) => <Message key={message.id} message={message} agent={agent}
+          isQueued={isQueued(agent.messages, index)} />)}
         {agent.status === "submitted" && <p className="note">Thinking…</p>}
         {agent.status === "ready" && agent.messages.length === 0 && <p className="buttons">
           {suggestions.map(text => <button key={text} onClick={() => send(text)}>{text}</button>)}
@@ -51,15 +52,40 @@ export function Chat({ chatKey }: { chatKey: string }) {
 /** A failed command rejects its promise and also sets `agent.error`, which the page shows. */
 const shownInError = () => {}
 
-function Message({ message, approve }: { message: ChatMessage; approve: AgentUse["approve"] }) {
+/** Whether a prompt waits behind an unfinished answer. */
+function isQueued(messages: readonly ChatMessage[], index: number): boolean {
+  const previous = messages[index - 1]
+  return messages[index].role === "user"
+    && (previous?.role === "user" || previous?.metadata?.status === "running")
+}
+
+function Message({ message, agent, isQueued }: { message: ChatMessage; agent: AgentUse; isQueued: boolean }) {
   const { status, error } = message.metadata ?? {}
   return <article className={message.role}>
     {message.parts.map((part, index) => "toolCallId" in part
-      ? <ToolCall key={index} part={part} approve={approve} />
-      : "text" in part && <p key={index} className={part.type}>{part.text}</p>)}
+      ? <ToolCall key={index} part={part} approve={agent.approve} />
+      : "text" in part && <p key={index} className={part.type}>
+        {message.role === "user" ? part.text : markdown(part.text)}
+      </p>)}
     {status === "stopped" && <p className="note">Stopped</p>}
+    {isQueued && <p>(queued)</p>}
     {status === "failed" && <p className="error">{error}</p>}
+    {status === "failed" && message === agent.messages.at(-1)
+      && <button onClick={() => agent.regenerate(message.id).catch(shownInError)}>Retry</button>}
   </article>
+}
+
+/**
+ * Renders the code, headings and bold text of Markdown as elements. HTML, links and images stay text, because
+ * a model can be misled into writing them.
+ */
+function markdown(text: string): ReactNode[] {
+  return text.split(/(^```.*\n[^]*?^```$|`[^`\n]+`|\*\*[^*\n]+\*\*|^#{1,6} .+)/m).map((piece, index) => {
+    if (index % 2 === 0) return piece
+    if (piece.startsWith("```")) return <code key={index}>{piece.slice(piece.indexOf("\n") + 1, -4)}</code>
+    if (piece.startsWith("`")) return <code key={index}>{piece.slice(1, -1)}</code>
+    return <b key={index}>{piece.startsWith("#") ? piece.replace(/^#+ /, "") : piece.slice(2, -2)}</b>
+  })
 }
 
 const toolStates: Record<ToolPart["state"], string> = {

@@ -103,13 +103,14 @@ export class ActorPage extends View {
     const title = h("h1", h("a", { href: link({ query: { kind: this.kind } }) }, this.kind), " ",
       h("span.key", keyText(this.key)))
     if (!actor) return h("header.head", title, error ? h("p.error", error.message) : this.#absent(isKnown))
-    const view = this.query.view ?? (actor.run ? "" : "state")
+    const chosen = this.query.view ?? (this.#hasChat && may("call") ? "chat" : actor.run ? "" : "state")
+    const view = chosen === "timeline" ? "" : chosen
     const tabs = Object.entries(views).filter(([name]) =>
       name === "chat" ? this.#hasChat : actor.run || !["", "graph"].includes(name))
     return [
       this.#head(title, actor, error),
       h("nav.tabs", { "aria-label": "Views of the actor" }, tabs.map(([name, text]) => h("a", {
-        href: toActor(this, { ...this.query, view: name, run: "" }),
+        href: toActor(this, { ...this.query, view: name || (this.#hasChat ? "timeline" : ""), run: "" }),
         "aria-current": name === view && "page",
       }, text, name === "queues" && waiting(actor)))),
       this.#part(view, actor),

@@ -24,8 +24,8 @@ export class ActorQueues extends View {
     return h("div.cards",
       error && h("p.error", { role: "alert" }, `Cannot list queues: ${error.message}`),
       value?.queues.length === 0 && h("p.empty", "This kind declares no queues."),
-      value ? value.queues.map(queue => this.#queue(queue, value.queues)) : !error
-        && h("p.notice", "Loading…"))
+      value?.queues.filter(({ name }) => name !== "chat-signals")
+        .map(queue => this.#queue(queue, value.queues)) ?? (!error && h("p.notice", "Loading…")))
   }
 
   /** @param {any} queue @param {any[]} all */

@@ -35,7 +35,9 @@ export function fieldsOf({ fields }, typed, set, names, draft, change) {
     if (name === "rollback") return check(Boolean(value), checked => set(name, checked), labels[name])
     const onchange = event => set(name, event.target.value)
     if (["queue", "action", "step", "to"].includes(name) && names.length > 0) {
-      return h("label", labels[name], h("select", { name, onchange }, names.map(option =>
+      // Without an option for the value, the browser would show another one than the command uses.
+      const options = value === "" || names.includes(value) ? names : [value, ...names]
+      return h("label", labels[name], h("select", { name, onchange }, options.map(option =>
         h("option", { value: option, selected: option === value }, option || "Choose…"))))
     }
     return h("label", labels[name],

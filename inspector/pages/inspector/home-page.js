@@ -1,5 +1,6 @@
 import { h } from "./dom.js"
 import { filterOf } from "./filter.js"
+import { metricsPolling } from "./metrics.js"
 import { ask, follow, followHealth } from "./node.js"
 import { problemList } from "./problem-list.js"
 import { byUrgency, problemsPath, problemTotalsPath, summarize } from "./problems.js"
@@ -63,6 +64,13 @@ export class HomePage extends View {
     }
     if (!value || actors === undefined) return ["", "Checking for problems…"]
     if (actors === 0) return ["", "There are no actors yet."]
+    // Failed answers and dead letters do not fail their runs.
+    const totals = this.polls.get("metrics", metricsPolling).value?.totals ?? {}
+    const [answers, letters] = [totals.apus_agent_answers_failed_total, totals.apus_dead_letters_total]
+    const losses = [answers && several(answers, "failed answer"), letters && several(letters, "dead letter")]
+    if (answers || letters) {
+      return ["retrying", `${losses.filter(Boolean).join(" and ")} since this node started${age}.`]
+    }
     return ["ended", `All is well with ${several(actors, "actor")}${age}.`]
   }
 }

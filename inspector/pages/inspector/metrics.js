@@ -58,3 +58,9 @@ export function quantiles(samples, name, quantile) {
     return increases.find(([, count]) => count >= quantile * total)?.[0]
   })
 }
+
+/** The options for polling `/metrics`. */
+export const metricsPolling = {
+  intervalMs: 3_000, bytesPerSecond: 6_000,
+  read: (/** @type {string} */ text) => parseMetrics(text, Date.now()),
+}

@@ -1,5 +1,5 @@
 import { h } from "./dom.js"
-import { parseMetrics, quantiles, rates } from "./metrics.js"
+import { metricsPolling, quantiles, rates } from "./metrics.js"
 import { link } from "./route.js"
 import { groupOf, groups } from "./statuses.js"
 import { View } from "./view.js"
@@ -42,8 +42,7 @@ export class NodeActivity extends View {
   #samples = []
 
   render() {
-    const { value, error } = this.polls.get("metrics",
-      { intervalMs: 3_000, bytesPerSecond: 6_000, read: text => parseMetrics(text, Date.now()) })
+    const { value, error } = this.polls.get("metrics", metricsPolling)
     const last = this.#samples.at(-1)
     if (value && value !== last) {
       this.#samples = [...last && value.time - last.time < gapMs ? this.#samples.slice(-pointsMax) : [],

@@ -82,6 +82,12 @@ const sayings = {
     const [, kind, to] = what.match(/^(a message in|the answer of|room for a message to) (.*)$/s) ?? []
     if (kind === "a message in") {
       const queues = [...to.matchAll(/"([^"]*)"/g)].map(match => match[1])
+      // Only the agent library sends to this queue.
+      if (queues.includes("chat-signals")) {
+        return queues.includes("prompts")
+          ? say(`Waiting for a prompt for ${ago}.`, "The agent is idle.", ["send:prompts", "cancel"])
+          : say(`Waiting for a tool call for ${ago}.`, "Open Conversation to approve or stop it.", ["cancel"])
+      }
       const names = queues.map(name => `“${name}”`).join(" or ")
       return say(`Waiting for a message in ${names} for ${ago}.`,
         `Send a message to continue the run.${otherwise}`, [...queues.map(name => `send:${name}`), "cancel"])

@@ -6,10 +6,14 @@ import { keyIdentity, useCommitEffect } from "./use-actor.js"
 /** @typedef {import("../../types/react.js").UseConnectionOptions} Options */
 /** @typedef {import("../actor-session.js").ActorSession} ActorSession */
 
+const unmountedMax = 256
+
 /** A client has one connection to each actor, so components with the same options share it. */
 export class SharedConnections {
   /** @type {Map<string, { session: ActorSession, users: number }>} */
   #all = new Map()
+  /** The connections that were rendered without a user, oldest first. @type {Set<string>} */
+  #unmounted = new Set()
   #client
 
   /** @param {import("../client.js").Client} client */
@@ -26,6 +30,13 @@ export class SharedConnections {
     const shared = this.#all.get(identity)
       ?? { session: this.#client.session(new Address(name, key), { parameters, presence }), users: 0 }
     this.#all.set(identity, shared)
+    // A render that never mounts, as on a server, never unsubscribes.
+    if (shared.users === 0) this.#unmounted.add(identity)
+    for (const oldest of this.#unmounted) {
+      if (this.#unmounted.size <= unmountedMax) break
+      this.#unmounted.delete(oldest)
+      if (this.#all.get(oldest)?.users === 0) this.#all.delete(oldest)
+    }
     const { session } = shared
     /** @param {() => void} changed */
     const subscribe = changed => {

@@ -56,8 +56,9 @@ test("an approval survives a reload, and the inspector shows the conversation", 
   await hasStatus(page, "approval")
   assert.deepEqual(await seriousFindings(page), [])
 
-  const inspector = await browser.open(`${nodes.urls[1]}/#/actors/chat/refund?view=chat`)
+  const inspector = await browser.open(`${nodes.urls[1]}/#/actors/chat/refund`)
   await inspector.shows("needs approval")
+  assert.doesNotMatch(await inspector.evaluate("document.body.innerText"), /chat-signals/)
   assert.deepEqual(await seriousFindings(inspector), [])
   await page.press("Approve")
   await hasStatus(page, "ready")
@@ -79,6 +80,17 @@ test("a second tab follows an answer and stops it, and the stored text is the te
   const { text, status } = await storedAnswer("stop")
   assert.deepEqual([await shownText(page), await shownText(second), status], [text, text, "stopped"])
   await Promise.all([page.close(), second.close()])
+})
+
+test("a failed answer appears on the inspector's home page, and the user can retry it", async () => {
+  const prompt = { content: "hello", budget: { steps: 0 } }
+  await ask(`${nodes.urls[0]}/actors/chat/failed/actions/prompt`, "POST", prompt)
+  const inspector = await browser.open(`${nodes.urls[await nodes.owner(new Address("chat", "failed"))]}/`)
+  await inspector.shows("1 failed answer")
+  const page = await open("failed")
+  await page.press("Retry")
+  await page.shows("a story, or say \"remember\"")
+  await Promise.all([page.close(), inspector.close()])
 })
 
 // This test is last because it leaves a node down.
