@@ -21,7 +21,7 @@ class ContainerTests(Sandbox):
 
     def render(self, release: str, values: str) -> None:
         self.release = release
-        values += ",tls.secret=t,backup.keySecret=k,initOptions={--partitions,8}"
+        values += ",tls.secret=t,initOptions={--partitions,8}"
         text = self.shell(f"helm template apus '{CHART}' --set '{values}'")
         self.containers: dict[str, Any] = {}
         for document in yaml.safe_load_all(text):
@@ -95,14 +95,14 @@ class ContainerTests(Sandbox):
 
     def test_new_release_restores_the_continuous_backup(self) -> None:
         backups = self.folder / "backups"
-        self.render("lost", f"backup.to={backups}")
+        self.render("lost", f"backup.to={backups},backup.keySecret=k")
         nodes = self.start_cluster()
         self.assertEqual(self.request(self.port), '{"output":1}')
-        self.wait_for("a backup", lambda: "restore" in self.apus(f"backup list --from {backups}"))
+        self.wait_for("the upload", lambda: "1 actor" in self.apus(f"backup verify {backups}"))
         for node in nodes:
             node.kill()
             node.wait()
-        self.render("restored", f"restore.options={{--from,{backups},--at,latest}}")
+        self.render("restored", f"restore.options={{{backups}}},backup.to={backups},backup.keySecret=k")
         self.start_cluster()
         self.assertEqual(self.request(self.port), '{"output":2}')
         # Kubernetes runs the init container again when the pod restarts.

@@ -118,7 +118,7 @@ class KubernetesTests(Sandbox):
 
     def test_chart_with_all_options_installs_upgrades_and_finds_its_zone(self) -> None:
         self.start_kubernetes()
-        values = "zones=true,tls.secret=t,backup.to=s3://b/p,backup.keySecret=k,restore.options={--from,b}"
+        values = "zones=true,tls.secret=t,backup.to=s3://b/p,backup.keySecret=k,restore.options={s3://b/p}"
         self.shell(f"helm install shop '{CHART}' --set '{values},replicas=5,env.APUS_SHARDS=2'")
         self.shell(f"helm upgrade shop '{CHART}' --reuse-values --set image=apus:new")
         self.wait_for("the pods", lambda: len(self.pods("shop")) == 5 and self.pods("shop-init"))

@@ -103,7 +103,7 @@ extension OutgoingCall {
     /// Requires format version 3.
     private static let requestPrefix = "apus:request:"
 
-    /// The prefix of a request with options, followed by `DELAY/PRIORITY/KEY/QUEUE`. Requires format version 4.
+    /// The prefix of a request with options, followed by `DELAY/PRIORITY/KEY/QUEUE` (format version 4).
     private static let optionsPrefix: String = "apus:request-with:"
 
     fileprivate init(_ request: OutgoingPost) {

@@ -40,7 +40,7 @@ backup:
   keySecret: ""
 
 restore:
-  # Options of `apus backup restore` for a new release, such as [--from, s3://bucket/prefix].
+  # The arguments of `apus backup restore` for a new release, such as ["s3://bucket/prefix"].
   options: []
 
 guard:

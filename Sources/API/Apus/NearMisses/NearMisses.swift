@@ -94,7 +94,8 @@ package enum NearMisses {
             }
             guard !isDeclared, let miss = similar.first, isDefault() else { return [] }
             return [
-                "`\(miss.isStatic ? "static " : "")\(miss.name)` would be ignored; write `let \(name): \(type) = …`"
+                "`\(miss.isStatic ? "static " : "")\(miss.name)` would be ignored; "
+                    + "write `let \(name): \(type) = …`"
             ]
         }
         var found = check(

@@ -79,7 +79,7 @@ extension KindSchema.Table {
             entries[key] = shape == .array(element) ? "array" : "dictionary"
             add(element, at: "\(key).*", path: path + ["*"], renames: renames)
         case .object(let fields, let isWhole):
-            // `TypeProbe.storedShape` describes the cases of an enum as the optional fields of an open object.
+            // `TypeProbe.storedShape` describes an enum's cases as the optional fields of an open object.
             let isEnum = !isWhole && fields.allSatisfy(\.isOptional)
             entries[key] = isEnum ? "enum object" : "object"
             for field in fields {

@@ -46,7 +46,8 @@ struct SchemaComparison {
         case (nil, let type?):
             if path.count == 2, key.hasPrefix("action "), path[1] == "input", !type.hasSuffix("?") {
                 return
-                    "\(parent) now requires an input, which existing schedules and clients lack; make it optional"
+                    "\(parent) now requires an input, which existing schedules and clients lack; "
+                        + "make it optional"
             }
             // Existing clients ignore the new properties of a response.
             let isResponse =
@@ -64,7 +65,8 @@ struct SchemaComparison {
         case (_?, nil): return removal(of: key, path, parent: parent)
         case (let before?, let after?) where !Self.canDecode(before, as: after):
             return key.hasPrefix("migration ")
-                ? "database \(key) was edited, but existing actors never repeat it; restore it and append a new one"
+                ? "database \(key) was edited, but existing actors never repeat it; "
+                    + "restore it and append a new one"
                 : "\(key) changed from \(before) to \(after); restore the type, or \(fallback)"
         default: return nil
         }

@@ -2,7 +2,7 @@ import ApusActorCore
 import ApusBase
 import DequeModule
 
-/// Replays the runs that waited for a limit when the epoch began, because a deploy may have changed the limit.
+/// Replays the runs that waited for a limit when the epoch began, because a deploy may have changed it.
 ///
 /// Most epochs begin without a deploy, so only a few runs wake each second until one drops its claim.
 final class InheritedClaims {

@@ -15,7 +15,7 @@ extension LiveActor: RunHost {
     var durability: (wake: WakeTime, isCommitted: Bool) { (commit.wake, partition.committed >= lastPosition) }
 
     var isCodeUnchanged: Bool {
-        // An actor's ID is the position of its first record. A restore, which is a command, replaces the history.
+        // An actor's ID is the position of its first record. A restore command replaces the history.
         shard.settings.isFirstProgram
             || shard.settings.replayCheck == nil && id.rawValue > partition.start.rawValue
                 && run.record.steering.isEmpty

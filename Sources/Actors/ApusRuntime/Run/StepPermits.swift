@@ -157,7 +157,7 @@ struct StepPermits {
         switch access {
         case .granted, .queued: nil
         case .outboxFull: (run.now + .milliseconds(250)).rawValue
-        // This wakes the run if its node crashes between the removal of one claim and the addition of the next.
+        // This wakes the run if its node crashes between removing one claim and adding the next.
         case .deferred: (run.now + .minutes(10)).rawValue
         }
     }

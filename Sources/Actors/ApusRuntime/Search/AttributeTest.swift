@@ -23,7 +23,8 @@ struct AttributeTest {
             if let value = attribute.type.value(of: condition.text) {
                 if condition.comparison == .prefix || attribute.isExact(value) { return value }
                 throw .validation(
-                    "attribute \"\(attribute.name)\" of \(kind) indexes only values below \(Int64.max) exactly",
+                    "attribute \"\(attribute.name)\" of \(kind) indexes only values "
+                        + "below \(Int64.max) exactly",
                     field: "attr.\(attribute.name)")
             }
             throw .validation(

@@ -82,7 +82,7 @@ struct StateUpdater {
         } while last != nil
         guard count > 0 else { return }
         shard.logger.info(
-            "woke \(count) actors of kind \(kind.name) in partition \(partition.rawValue) to update their state"
+            "woke \(count) \(kind.name) actors in partition \(partition.rawValue) to update their state"
         )
     }
 

@@ -69,7 +69,7 @@ package struct AttributeSchema: Hashable, Sendable {
         package var isList: Bool
         /// A number that the application increments when it changes how the value is derived.
         package var version: Int
-        /// Whether the declared type has values outside the range of `Int64`, which are indexed as its bounds.
+        /// Whether the declared type has values outside the `Int64` range, which are indexed as its bounds.
         package var isClamped: Bool
 
         package init(name: String, type: AttributeType, isList: Bool, version: Int, isClamped: Bool = false) {
