@@ -90,13 +90,17 @@ struct RenamedWorkTests {
     }
 
     @Test("A former name cannot bypass authorize, or be used by another kind")
-    func ambiguity() async throws {
+    func ambiguity() throws {
         struct Both: Registry { let issue = Renamed(), ticket = Ticket() }
         #expect(throws: EvolutionError.self) { try RegistryReader.kinds(of: Both()) }
-        let node = try await TestNode(Careful())
-        let user = try await node.user("ada")
-        let error = await #expect(throws: ActorError.self) { try await user.client.issue("a").remind("x") }
-        #expect(error?.code == "forbidden")
+        guard case .synchronous(let allows)? = try RegistryReader.kinds(of: Careful())[0].authorize else {
+            throw Unretryable("the kind has no guard")
+        }
+        let decisions: [Bool] = try ["escalate", "remind", "disarm"].map {
+            try allows(
+                Caller(name: "ada", scopes: []), AccessRequest(key: ActorKey(["a"]), operation: .action($0)))
+        }
+        #expect(decisions == [false, false, true])
     }
 
     @Test("A schedule without its action stalls the actor until it is cancelled or the action returns")

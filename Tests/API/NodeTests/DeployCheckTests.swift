@@ -1,9 +1,11 @@
 import Apus
 import ApusBase
+import ApusCLI
 import ApusClient
 import ApusRuntime
 import ApusServer
 import ApusStorage
+import ArgumentParser
 import Foundation
 import Logging
 import TestAids
@@ -63,12 +65,23 @@ struct DeployCheckTests {
             #expect(try await eventually { try await client.shelf(key).snapshot().run?.status == "waiting" })
         }
         await client.close()
+        let (backups, copy) = ("\(directory)/backups", "\(directory)/copy")
+        // Backup commands change the umask, which other tests in this process share.
+        let mask = umask(0o077)
+        for arguments in [
+            ["create", "--to", backups, "--node", "127.0.0.1:\(node.port)"],
+            ["restore", backups, "--data", copy],
+        ] {
+            var command = try OperatorCommand.parseAsRoot(["backup"] + arguments) as? any AsyncParsableCommand
+            try await command?.run()
+        }
+        umask(mask)
         try await node.stop()
 
         func check(_ registry: some Registry) async throws -> DeployCheck {
             var check = DeployCheck(cluster: "\(ClusterID(high: 1, low: 2))", kinds: [])
-            check.files = try FileManager.default.subpathsOfDirectory(atPath: directory)
-                .filter { $0.hasSuffix("state.db") }.map { "\(directory)/\($0)" }
+            check.files = try FileManager.default.subpathsOfDirectory(atPath: copy)
+                .filter { $0.hasSuffix(".db") }.map { "\(copy)/\($0)" }
             try await check.run(with: registry)
             return check
         }

@@ -22,6 +22,20 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     private func run(
         _ pending: PendingCall, delegations: Int, in workflow: inout Workflow<Definition>
     ) async throws {
+        do { try await perform(pending, delegations: delegations, in: &workflow) } catch {
+            // A deploy check ends its replay with an error inside each unfinished call.
+            if let report = workflow.deployCheck, let problem = toolbox.rejection(of: pending.call) {
+                report(
+                    "a call of the tool \"\(pending.call.name)\" in an unfinished answer cannot run: \(problem)"
+                )
+            }
+            throw error
+        }
+    }
+
+    private func perform(
+        _ pending: PendingCall, delegations: Int, in workflow: inout Workflow<Definition>
+    ) async throws {
         let key = pending.key
         if pending.needsApproval, try await !isApproved(key, &workflow) { return }
         let site = ToolCallContext<Definition>(call: pending.call, delegations: delegations, key: key) {

@@ -178,6 +178,12 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         return nil
     }
 
+    /// Explains why the current tools cannot run a stored call; nil if they can.
+    func rejection(of call: ToolCall) -> String? {
+        do { _ = try bind(call, isNew: false) } catch { return "\(error)" }
+        return nil
+    }
+
     private func bind(_ call: ToolCall, isNew: Bool) throws(ToolError) -> ToolFunction<Definition>.Execution {
         guard let function = functions[call.name] else {
             let names = definitions.map(\.name).joined(separator: ", ")
