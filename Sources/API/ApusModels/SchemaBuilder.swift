@@ -91,12 +91,17 @@ final class SchemaBuilder {
         if let iterable = type as? any CaseIterable.Type { return listed(iterable) }
         guard type is any RawRepresentable.Type || type is any CodingKey.Type, MemoryLayout<Value?>.size == 1
         else { return nil }
-        // Safe: Swift numbers such cases from zero, and represents `nil` by the first unused number.
-        func value(_ tag: UInt8) -> Value? { unsafeBitCast(tag, to: Value?.self) }
-        guard let first = value(0).map(Mirror.init(reflecting:)), first.displayStyle == .enum,
-            first.children.isEmpty
+        // Safe: the ABI fixes that metadata begins with its kind and, for an enumeration, its descriptor.
+        let metadata = unsafeBitCast(type as Any.Type, to: UnsafeRawPointer.self)
+        let enumerationKind = 0x201
+        guard metadata.load(as: Int.self) == enumerationKind else { return nil }
+        let descriptor = metadata.load(fromByteOffset: MemoryLayout<Int>.size, as: UnsafeRawPointer.self)
+        let payloadCases = descriptor.load(fromByteOffset: 20, as: UInt32.self) & 0xFF_FFFF
+        guard payloadCases == 0,
+            let count = UInt8(exactly: descriptor.load(fromByteOffset: 24, as: UInt32.self))
         else { return nil }
-        return (0...UInt8.max).prefix { value($0) != nil }.compactMap(value)
+        // Safe: Swift numbers such cases from zero, and uses the remaining numbers for `nil`.
+        return (0..<count).compactMap { unsafeBitCast($0, to: Value?.self) }
     }
 
     private func builtIn(_ type: any Decodable.Type) -> (schema: RawJSON, value: Any)? {

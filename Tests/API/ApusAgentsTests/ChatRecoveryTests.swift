@@ -81,7 +81,7 @@ struct ChatRecoveryTests {
         let sent = script.requests.map(\.messages)
         try #require(sent.map { $0.count { $0.parts.contains(thought) } } == [0, 1, 2, 0, 1])
         #expect(script.requests[2].system == "Help." && sent[2].starts(with: sent[1]))
-        #expect(sent[1].last?.text.hasSuffix("tea") == true)
+        #expect(sent[1].last?.toolResults.last?.content.hasSuffix("tea") == true)
     }
 
     @Test("A deploy can add, remove and change tools while an answer waits", arguments: 0..<4)

@@ -93,13 +93,21 @@ struct ModelContext {
             [ChatMessage.user("Summary of the earlier conversation:\n\($0.text)")]
         }
         var (messages, updates) = ((introduction ?? []) + (coveredPrompt?.modelMessages ?? []), updates)
-        for stored in recent {
-            while let next = updates.first, next.step <= stored.key {
-                messages.append(updates.removeFirst().message)
+        // A separate user message would end the model's turn in the middle of its tool calls.
+        func add(_ update: ContextVersion) {
+            guard var results = messages.last?.toolResults, !results.isEmpty else {
+                return messages.insert(
+                    update.message, at: messages.count - (messages.last?.role == .user ? 1 : 0))
             }
+            results[results.count - 1].content += "\n\n" + update.message.text
+            messages[messages.count - 1] = .tool(results)
+        }
+        for stored in recent {
+            while let next = updates.first, next.step <= stored.key { add(updates.removeFirst()) }
             messages += stored.modelMessages
         }
-        return messages + updates.map(\.message)
+        for update in updates { add(update) }
+        return messages
     }
 
     var tokens: Int { estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + recent.contentBytes) }
