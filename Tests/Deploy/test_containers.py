@@ -98,9 +98,9 @@ class ContainerTests(Sandbox):
         self.render("lost", f"backup.to={backups},backup.keySecret=k")
         nodes = self.start_cluster()
         self.assertEqual(self.request(self.port), '{"output":1}')
-        self.wait_for("the upload", lambda: "1 actor" in self.apus(f"backup verify {backups}"))
+        self.wait_for("the base backups", lambda: "is intact" in self.apus(f"backup verify {backups}"))
         for node in nodes:
-            node.kill()
+            node.terminate()
             node.wait()
         self.render("restored", f"restore.options={{{backups}}},backup.to={backups},backup.keySecret=k")
         self.start_cluster()
