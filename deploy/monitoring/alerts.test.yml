@@ -123,7 +123,7 @@ tests:
         alertname: ApusBackupOld
         exp_alerts:
           - exp_labels: { job: apus, instance: "b:7420", severity: ticket }
-            exp_annotations: { summary: "the last backup of b:7420 is older than two days" }
+            exp_annotations: { summary: "the last backup of b:7420 is older than 25 hours" }
   - name: apus_partitions_at_risk rises after 20 minutes
     interval: 1m
     input_series:

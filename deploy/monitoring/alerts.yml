@@ -123,11 +123,11 @@ groups:
         annotations:
           summary: "no backup has ever succeeded"
       - alert: ApusBackupOld
-        expr: time() - (apus_backup_last_success_timestamp_seconds != 0) > 2 * 86400
+        expr: time() - (apus_backup_last_success_timestamp_seconds != 0) > 25 * 3600
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "the last backup of {{ $labels.instance }} is older than two days"
+          summary: "the last backup of {{ $labels.instance }} is older than 25 hours"
       - alert: ApusBackupLag
         expr: apus_backup_lag_seconds > 30
         for: 1m

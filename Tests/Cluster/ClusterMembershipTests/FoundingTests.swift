@@ -62,7 +62,13 @@ import Testing
         let scratch = try Scratch()
         let (path, tables) = (scratch.sub("n1"), scratch.sub("tables.db"))
         try Connection(path: tables, create: true)
-            .execute("CREATE TABLE meta(appliedEpoch); CREATE TABLE item(actor, space)")
+            .execute(
+                """
+                CREATE TABLE meta(id, appliedEpoch, appliedPosition, appliedHash, appliedTime);
+                INSERT INTO meta VALUES(1, 1, 1, 1, 1);
+                CREATE TABLE item(actor, space, id, body);
+                PRAGMA user_version = 1
+                """)
         let origin = StagedBackup.Origin(
             cluster: ClusterID(high: 7, low: 8),
             ring: try #require(HashRing(partitionCount: 16, seed: (1, 2))))

@@ -51,7 +51,6 @@ final class BaseBackups: Sendable {
             return Generation.Base(time: max(start, previous?.time ?? 0), part: previous?.part)
         }
         let file = try ScratchFile(in: backup.directory)
-        file.makeAnonymous()
         let (part, time) = try await export(PartitionID(partition), through: committed, to: file)
         try file.check(part)
         let saved = try await archive.save(part, from: file, after: previous?.part, existing: existing)
@@ -83,6 +82,7 @@ final class BaseBackups: Sendable {
         {
             throw OperatorFailure.ended("the disk has no room for a copy of partition \(partition.rawValue)")
         }
+        file.makeAnonymous(bytes: header.byteCount)
         for index in 0..<header.chunkCount {
             let chunk: SnapshotChunk = try await withCheckedThrowingContinuation { continuation in
                 reader.read(index) { continuation.resume(with: $0) }

@@ -65,7 +65,8 @@ package struct PartitionArchive: Sendable {
         _ part: BackupManifest.Part, into directory: String, isAnonymous: Bool = false
     ) async throws(OperatorFailure) -> ScratchFile {
         let file = try ScratchFile(in: directory)
-        if isAnonymous { file.makeAnonymous() }
+        // Manifests without an index can list a wrong size.
+        if isAnonymous, part.index != nil { file.makeAnonymous(bytes: part.bytes) }
         if part.index == nil {
             try await copyWholeFile(of: part, to: file)
         } else {

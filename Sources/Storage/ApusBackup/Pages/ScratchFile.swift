@@ -18,10 +18,11 @@ package final class ScratchFile: Sendable {
     }
 
     /// Removes the file's name, so that it also disappears if the process is killed. Afterwards, `path` is
-    /// invalid, and `check` works only once.
-    package func makeAnonymous() {
+    /// invalid, and `check` works only once. `bytes` is the final size of the file.
+    package func makeAnonymous(bytes: Int) {
+        guard ftruncate(descriptor, off_t(bytes)) == 0 else { return }
         connection.withLock { connection in
-            // SQLite can open only a named file, but it reads no pages before the first statement.
+            // SQLite can open only a named file. It notes the size now, but reads the pages later.
             connection = try? Connection(unchanging: path)
             if connection != nil { unlink(path) }
         }

@@ -230,7 +230,7 @@ final class BackupRun: Sendable {
         _ source: Source, pieceBytes: Int, since start: ContinuousClock.Instant
     ) async throws -> ScratchFile {
         let file = try ScratchFile(in: folder.store.scratchDirectory)
-        file.makeAnonymous()
+        file.makeAnonymous(bytes: source.part.bytes)
         var offset = 0
         for piece in 0..<((source.part.bytes - 1) / pieceBytes + 1) {
             try Task.checkCancellation()
