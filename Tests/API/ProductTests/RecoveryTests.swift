@@ -52,6 +52,7 @@ struct RecoveryTests {
 
     private func expectActors() async throws {
         try await deployment.settle()
+        try await wait("the node is ready") { try await send(.GET, "/readyz").status == 200 }
         for path in paths { #expect(try await send(.GET, path).status == 200) }
     }
 
