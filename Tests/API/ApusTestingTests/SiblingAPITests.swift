@@ -27,7 +27,8 @@ private struct Clerk: DurableActor {
             }
         case "asker":
             let reply = try await workflow.request(
-                "ask", 4, to: \.asks, of: \Bureau.clerk, "desk", delay: .hours(1), deduplicationKey: "a/ü%")
+                "ask", 4, to: \.asks, of: \Bureau.clerk, "desk", delay: .seconds(10), deduplicationKey: "a/ü%"
+            )
             return "\(reply)"
         default:
             let message = try await workflow.next("next", from: \.asks)
@@ -65,9 +66,9 @@ private struct Bureau: Registry { let clerk = Clerk() }
     func requestOptions() async throws {
         let node = try await TestNode(Bureau())
         try await node.client.clerk("asker").create()
-        try await node.advance(by: .minutes(59))
+        try await node.advance(by: .seconds(9))
         #expect(try await node.client.clerk("asker").snapshot().run?.runStatus == .waiting)
-        try await node.advance(by: .minutes(1))
+        try await node.advance(by: .seconds(1))
         #expect(try await node.client.clerk("asker").awaitRun() == "8")
         #expect(try await node.client.clerk("desk").request(4, to: \.asks, deduplicationKey: "a/ü%") == 8)
         await node.stop()

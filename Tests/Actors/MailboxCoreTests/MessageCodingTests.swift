@@ -182,7 +182,7 @@ struct MessageCodingTests {
         #expect(throws: WireError.version(what: "inbox watermark", found: 2, newest: 1)) {
             try inbox.restore(id: id, value: [2])
         }
-        for bad in [[], [1, 0, 0, 1], [3, 0, 0, 1, 2], id + [0]] as [[UInt8]] {
+        for bad in [[], [1, 0, 0, 1], [4, 0, 0, 1, 2], id + [0]] as [[UInt8]] {
             #expect(throws: WireError.self) { try inbox.restore(id: bad, value: [1, 1]) }
         }
     }

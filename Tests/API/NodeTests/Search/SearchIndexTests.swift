@@ -172,7 +172,7 @@ private final class Population {
     private typealias Condition = (query: String, holds: @Sendable (Sample) -> Bool)
 
     private static let conditions: [Condition] = [
-        ("limit=9", { _ in true }), ("kind=k-2", { $0.address.kind.name == "k-2" }),
+        ("older=0s", { _ in true }), ("kind=k-2", { $0.address.kind.name == "k-2" }),
         ("status=failed", { $0.status == .failed }),
         ("status=completed,waiting", { [.completed, .waiting].contains($0.status) }),
         ("prefix=a", { $0.address.key.parts[0].utf8.first == 97 }),
