@@ -70,7 +70,8 @@ struct OperationTests {
             if definition.repetition == .readOnly { #expect(!isReserved, name) }
             if result.contains(#""changed":true"#) { #expect(isReserved, name) }
         }
-        return outcomes + [result]
+        // The ID of a new message depends on the position in its partition's log.
+        return outcomes + [definition == .send ? result.filter { !$0.isNumber } : result]
     }
 
     /// Gives each member of the example in turn a value of the wrong type.
