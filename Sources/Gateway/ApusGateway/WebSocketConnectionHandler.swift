@@ -178,9 +178,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         if case .hello(_, _, let token) = frame, !session.hasReceivedHello {
             credentials.show(token)
             // The connection must close when its token ends, even if it never sends a request.
-            let then = { [self] (_: KindDecision) in
-                if (try? gateway.access.caller(credentials)) != nil { credentials.noteAccepted() }
-            }
+            let then = { [self] (_: KindDecision) in credentials.noteAccepted(ifValidAt: gateway.access) }
             awaitsAuth = gateway.access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, then))
             if !awaitsAuth { then(.notEvaluated) }
         }

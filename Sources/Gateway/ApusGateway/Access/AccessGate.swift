@@ -163,6 +163,10 @@ struct ClientAuth: Sendable {
     /// Records that the node has accepted these credentials.
     mutating func noteAccepted() { wasAccepted = true }
 
+    mutating func noteAccepted(ifValidAt gate: AccessGate) {
+        if (try? gate.caller(self)) != nil { wasAccepted = true }
+    }
+
     /// Whether the error means that previously accepted credentials are no longer valid.
     func hasExpired(by error: ActorError) -> Bool { wasAccepted && error.is(.unauthenticated) }
 

@@ -201,9 +201,8 @@ import WorkflowTrials
                 settings.memoryBytesMax = 1 << 30
                 settings.followsMemoryLimit = true
                 settings.memory.read = { path in
-                    path.hasSuffix("memory.high")
-                        ? "\(usage.limit.load(ordering: .relaxed))"
-                        : "0 \(usage.pages.load(ordering: .relaxed)) 0 0"
+                    if path.hasSuffix("memory.high") { return "\(usage.limit.load(ordering: .relaxed))" }
+                    return path.hasSuffix("statm") ? "0 \(usage.pages.load(ordering: .relaxed)) 0 0" : nil
                 }
             }
             node.crash()
