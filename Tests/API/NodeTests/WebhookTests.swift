@@ -11,7 +11,9 @@ import Testing
 
 private struct Account: DurableActor {
     struct Event: Codable, Sendable { var id: String, account: String? }
-    struct Queues: Declarations { let payments = Queue<String>(), notes = Queue<String>() }
+    struct Queues: Declarations {
+        let payments = Queue<String>(), notes = Queue<String>(), chats = Queue<Int>()
+    }
 
     var webhooks: [Webhook<Self>] {
         [
@@ -27,10 +29,10 @@ private struct Account: DurableActor {
                 WebhookMessage(
                     String(decoding: $0.body, as: UTF8.self), key: ["a"], eventID: $0.query("id") ?? "")
             },
-            Webhook("slack", to: \.notes, signature: .slack(secrets: ["s"])) { _ in nil }
+            Webhook("slack", to: \.chats, signature: .slack(secrets: ["s"])) { _ in nil }
                 .response { .text($0.form("text") ?? "", status: .accepted) }.bodyLimit(bytes: 100),
-            Webhook("zoom", to: \.notes, signature: .zoom(secrets: ["old", "s"])) { _ in nil },
-            Webhook("meta", to: \.notes, signature: .meta(secrets: ["s"], verifyToken: "word")) { _ in nil },
+            Webhook("zoom", to: \.chats, signature: .zoom(secrets: ["old", "s"])) { _ in nil },
+            Webhook("meta", to: \.chats, signature: .meta(secrets: ["s"], verifyToken: "word")) { _ in nil },
         ]
     }
 }

@@ -85,7 +85,7 @@ import Testing
 
     @Test("Stripe's unsigned scheme is ignored")
     func stripesUnsignedSchemeIsIgnored() {
-        var sample = Self.samples[0]
+        var sample = Self.samples[2]
         sample.headers["stripe-signature"] = "t=\(Self.time),v0=\(Self.stripe)"
         #expect(sample.code() == "invalid_signature")
     }
