@@ -26,6 +26,8 @@ struct CodeChanges: Feature {
     private static let deploysMax = 2
     private var deploys = 0
     private var data: DataChanges = DataChanges()
+    /// The incompatibilities that the last deploy check found, by key; nil after a restore.
+    private var predictions: [String: String]? = [:]
     private var couriers: [(key: String, change: Change)] = []
 
     static var targets: [String] { [ActorKeys.deployment] }
@@ -57,6 +59,10 @@ struct CodeChanges: Feature {
                 for step in ["send", "confirm"] { services.set(.normal, for: "\(key) \(step)") }
                 let run = try await Self.eventually("/actors/courier/\(key)", world, Self.isSettled)
                 try verify(Self.isSettled(run), "a run completes or stalls", "\(run)")
+                guard let predictions else { continue }
+                try verify(
+                    (run["run"]?["status"]?.string == "stalled") == (predictions[key] != nil),
+                    "exactly the predicted runs stall", "\(predictions[key] ?? "compatible"); \(run)")
             }
         }
     }
@@ -65,7 +71,7 @@ struct CodeChanges: Feature {
         ["completed", "stalled"].contains(actor["run"]?["status"]?.string)
     }
 
-    private func deploy(_ style: DeployStyle, _ world: World) async throws {
+    private mutating func deploy(_ style: DeployStyle, _ world: World) async throws {
         let kinds = try RegistryReader.kinds(of: world.deployment.nextProgram)
         var predictions: [String: String] = [:]
         for (key, _) in couriers {
@@ -74,19 +80,23 @@ struct CodeChanges: Feature {
             if try !run.hasEnded { predictions[key] = try await ReplayChecker.mismatch(of: run, for: kinds) }
         }
         try await world.deployment.deploy(style)
+        self.predictions = predictions
         let isChanged = world.deployment.runsChangedCode
         for (key, change) in couriers {
+            // A run that skips a recorded operation stalls only after its hanging step.
             let isPredicted = { (actor: JSONValue) in
-                (actor["run"]?["status"]?.string == "stalled") == (predictions[key] != nil)
+                actor["run"]?["status"]?.string != "stalled" || predictions[key] != nil
             }
             let actor = try await Self.eventually("/actors/courier/\(key)", world, isPredicted)
             let detail = "\(change): \(predictions[key] ?? "compatible"); \(actor)"
             try verify(isPredicted(actor), "the deploy check predicts every stall", detail)
             guard isChanged else { continue }
             try verify(!change.isSafe || predictions[key] == nil, "a declared change stalls no run", detail)
-            try verify(
-                Self.isSettled(actor) || actor["state"]?["isUpgraded"]?.boolean == true,
-                "a new hook runs for existing actors", detail)
+            let hasWoken = { (actor: JSONValue) in
+                Self.isSettled(actor) || actor["state"]?["isUpgraded"]?.boolean == true
+            }
+            let woken = try await Self.eventually("/actors/courier/\(key)", world, hasWoken)
+            try verify(hasWoken(woken), "a new hook runs for existing actors", detail)
             let isFound = { (page: JSONValue) in page["actors"]?.array?.count == 1 }
             let page = try await Self.eventually("/actors?kind=courier&attr.label=\(key)", world, isFound)
             try verify(isFound(page), "a new attribute covers existing actors", "\(key): \(page)")
@@ -116,6 +126,7 @@ struct CodeChanges: Feature {
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        predictions = nil
         couriers = backup.couriers
         data = backup.data
     }

@@ -58,7 +58,8 @@ struct DataChanges {
             }
         }
         _ = try await world.send(.POST, "/actors/folder/declared/actions/remind")
-        _ = try await world.send(.POST, "/actors/folder/declared/queues/inbox", "1")
+        let sent = try await world.send(.POST, "/actors/folder/declared/queues/inbox", #"{"body":1}"#)
+        try verify(sent.isSuccess, "a renamed queue accepts messages", "\(sent)")
     }
 
     private func verifyRollback(_ world: World) async throws {
