@@ -6,6 +6,7 @@ import ApusProtocol
 import ApusRuntime
 import Foundation
 import Logging
+import Synchronization
 
 /// An in-memory node whose time is frozen until the test advances it.
 ///
@@ -26,8 +27,7 @@ public final class TestNode<R: Registry>: Sendable {
     let restartableHost: RestartableHost
     let webhooks: [WebhookRoute]
     private var faults: StepFaults { restartableHost.faults }
-    /// The node whose `deploy(switchingTo:)` returned this one. It owns the host.
-    private let original: (any Sendable)?
+    private let lifetime: NodeLifetime
     private let logger: Logger
     private let gateway: ClientGateway
     private let timeout: Duration
@@ -48,21 +48,25 @@ public final class TestNode<R: Registry>: Sendable {
         let host = RestartableHost(
             kinds, clock: ManualClock(startingAt: start), settings: .forTests, logger: logger,
             faults: StepFaults())
-        try await self.init(host, webhooks, timeout: timeout, logger: logger, original: nil)
+        try await self.init(host, webhooks, timeout: timeout, logger: logger, lifetime: NodeLifetime(host))
     }
 
     private init(
         _ host: RestartableHost, _ webhooks: [WebhookRoute], timeout: Duration, logger: Logger,
-        original: (any Sendable)?
+        lifetime: NodeLifetime
     ) async throws {
         (restartableHost, self.webhooks, self.timeout) = (host, webhooks, timeout)
-        (self.logger, self.original) = (logger, original)
+        (self.logger, self.lifetime) = (logger, lifetime)
         var configuration = GatewayConfiguration()
         configuration.webhooks = webhooks
         gateway = try await ClientGateway.start(
             service: restartableHost, host: "127.0.0.1", port: 0, configuration: configuration, logger: logger
         )
         client = try Client(R.self, node: "http://127.0.0.1:\(gateway.port)", logger: logger)
+        lifetime.add { [client, gateway] in
+            await client.close()
+            await gateway.stop(within: .zero)
+        }
     }
 
     /// The former spelling of the initializer that takes `timeout`.
@@ -78,21 +82,8 @@ public final class TestNode<R: Registry>: Sendable {
     /// The node's base URL, for tests that send HTTP requests.
     public var url: String { "http://127.0.0.1:\(gateway.port)" }
 
-    deinit {
-        let host = original == nil ? restartableHost : nil
-        Task { [client, gateway] in await Self.end(client, gateway, host) }
-    }
-
-    private static func end(
-        _ client: Client<R>, _ gateway: ClientGateway, _ restartableHost: RestartableHost?
-    ) async {
-        await client.close()
-        await gateway.stop(within: .zero)
-        restartableHost?.end()
-    }
-
     /// Stops the node immediately. Otherwise it stops when the test releases it.
-    public func stop() async { await Self.end(client, gateway, restartableHost) }
+    public func stop() async { await lifetime.end() }
 
     // MARK: Time
 
@@ -155,7 +146,7 @@ public final class TestNode<R: Registry>: Sendable {
         await restartableHost.recordRunningAttempts()
         restartableHost.crash(into: kinds)
         return try await TestNode<Next>(
-            restartableHost, webhooks, timeout: timeout, logger: logger, original: self)
+            restartableHost, webhooks, timeout: timeout, logger: logger, lifetime: lifetime)
     }
 
     /// Makes attempts of a step throw before its closure runs.
@@ -178,4 +169,21 @@ public final class TestNode<R: Registry>: Sendable {
         guard case .document(let document) = try await restartableHost.perform(request) else { return "" }
         return try HistoryText.lines(document.bytes).joined(separator: "\n")
     }
+}
+
+/// Stops a node and its clients when the test has released the `TestNode` of every deployed registry.
+private final class NodeLifetime: Sendable {
+    private let cleanups: Mutex<[@Sendable () async -> Void]>
+
+    init(_ host: RestartableHost) { cleanups = Mutex([{ host.end() }]) }
+
+    deinit {
+        Task { [all = cleanups.withLock { $0 }] in for cleanup in all { await cleanup() } }
+    }
+
+    func add(_ cleanup: @escaping @Sendable () async -> Void) {
+        cleanups.withLock { $0.insert(cleanup, at: 0) }
+    }
+
+    func end() async { for cleanup in cleanups.withLock({ $0 }) { await cleanup() } }
 }

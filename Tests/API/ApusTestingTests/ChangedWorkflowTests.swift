@@ -47,7 +47,7 @@ extension TestNode where R == ClosureRegistry<Int> {
     }
 
     fileprivate func change(to body: @escaping ClosureActor.Body) async throws {
-        try await deploy(switchingTo: ClosureRegistry<Bool>(body)).client.job("a").send(true, to: \.go)
+        #expect(try await !deploy(switchingTo: ClosureRegistry<Bool>(body)).client.job("a").create())
     }
 }
 
@@ -134,7 +134,7 @@ struct ChangedWorkflowTests {
         try await node.job.send(true, to: \.go)
         try await node.settle()
         try await node.change(to: body(new, newName))
-        try await node.job.send(true, to: \.go)
+        for _ in 0..<2 { try await node.job.send(true, to: \.go) }
         let end = try await node.settled()
         return end.state.notes.joined()
             + (end.run?.reason?.contains("the items differ") == true ? " stalled" : "")
@@ -158,6 +158,20 @@ struct ChangedWorkflowTests {
         let (texts, pairs) = ([#"\"#, #"",]"#, #"",}"#], [[1, 2], [2, 1], [3, 3]])
         #expect(try await fanOut(texts, \.self, texts.reversed(), \.self).hasPrefix(texts.joined()))
         #expect(try await fanOut(pairs, { "\($0[0])" }, pairs.reversed(), { "\($0[0])" }) == "123 321")
+    }
+
+    @Test("A fan-out without recorded items, as in earlier releases, replays by position")
+    func unrecordedItems() async throws {
+        let body: @Sendable (inout Workflow<ClosureActor>, String) async throws -> Int = { branch, item in
+            try await branch.turn("note") { $0.state.notes.append(item) }
+            if item == "a" { _ = try await branch.next("wait", from: \.go) }
+            return 0
+        }
+        let node = try await Node.running { try await $0.fanOut("all", over: ["a", "b"], limit: 1, body) }
+        try await node.settle()
+        try await node.change { try await $0.forEach("all", over: ["a", "b"], limit: 1, body) }
+        try await node.job.send(true, to: \.go)
+        #expect(try await node.settled().state.notes == ["a", "b"])
     }
 
     @Test("Without a deploy, a divergence is blamed on nondeterminism")

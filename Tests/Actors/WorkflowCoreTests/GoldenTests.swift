@@ -74,7 +74,8 @@ struct GoldenTests {
             case .version: 7
             case .items: 12
             }
-        return [version] + head.dropFirst()
+        let digest = [UInt8](repeating: 0, count: version > 8 ? 8 : 0)
+        return [version] + head.dropFirst() + digest
     }
     static let failure = FailureRecord(type: "E", message: "no")
     static let failed = AttemptRecord(startedAt: 3, endedAt: 4, failure: failure)
@@ -239,6 +240,17 @@ struct GoldenTests {
         let bytes = entry.encoded()
         #expect(bytes.first == 11 && bytes.suffix(3) == [0, 1, 7])
         #expect(try HistoryEntry.decode(bytes) == entry)
+    }
+
+    @Test("The identity of a fan-out item never changes")
+    func itemIdentity() {
+        let items = FanOutItems([Array(#"{"a":[1,"b"]}"#.utf8)], usesIDs: false)
+        let entry = HistoryEntry(sequence: 2, path: Self.path, recordedAt: 5, operation: .items(items))
+        let hashes: [UInt8] = [
+            137, 35, 16, 83, 84, 188, 113, 82, 1, 16, 219, 64, 79, 168, 248, 175, 0, 121, 255, 73, 165, 45,
+            100, 54, 155,
+        ]
+        #expect(Array(entry.encoded().suffix(25)) == hashes)
     }
 
     @Test("Unknown versions and tags are rejected")

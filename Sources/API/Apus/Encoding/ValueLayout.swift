@@ -96,16 +96,13 @@ struct ValueLayout: Sendable {
         return nil
     }
 
-    private static func hasMutableProperty<Object: Encodable>(_: Object.Type) -> Bool {
-        var isMutable = false
-        #if os(Linux)
-        // `.classType` and `.ignoreUnknown`, which Swift 6 rejects because they are mutable globals.
-        _forEachFieldWithKeyPath(of: Object.self, options: _EachFieldOptions(rawValue: 0b11)) { _, path in
-            isMutable = "\(type(of: path))".hasPrefix("ReferenceWritable")
-            return !isMutable
+    private static func hasMutableProperty(_ type: Any.Type) -> Bool {
+        (0..<runtimeFieldCount(type)).contains { index in
+            var field = RuntimeField()
+            _ = runtimeField(type, index, &field)
+            field.freeName?(field.name)
+            return field.isVariable
         }
-        #endif
-        return isMutable
     }
 
     private struct Probe<Value> { var value: Value }
@@ -143,3 +140,19 @@ extension Optional: ValueContainer { fileprivate static var contents: [Any.Type]
 extension Dictionary: ValueContainer {
     fileprivate static var contents: [Any.Type] { [Key.self, Value.self] }
 }
+
+/// The layout of the runtime's `_FieldReflectionMetadata`. No API reports whether a class's field is a `var`.
+private struct RuntimeField {
+    var name: UnsafePointer<CChar>?
+    var freeName: (@convention(c) (UnsafePointer<CChar>?) -> Void)?
+    var isStrong: Bool = false
+    var isVariable: Bool = false
+}
+
+@_silgen_name("swift_reflectionMirror_recursiveCount")
+private func runtimeFieldCount(_ type: Any.Type) -> Int
+
+@_silgen_name("swift_reflectionMirror_recursiveChildMetadata")
+private func runtimeField(
+    _ type: Any.Type, _ index: Int, _ field: UnsafeMutablePointer<RuntimeField>
+) -> Any.Type
