@@ -1,0 +1,76 @@
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+
+/// Finds and validates a registry's kinds by reflection. Each kind is named after its property.
+package enum RegistryReader {
+    package static func kinds(of registry: some Registry) throws -> [any ActorKindDefinition] {
+        var kinds: [any ActorKindDefinition] = []
+        for child in Mirror(reflecting: registry).children {
+            guard let definition = child.value as? any DurableActor, let label = child.label else { continue }
+            _ = try ActorKind(label)
+            let kind = kind(definition, named: label)
+            guard returnsNothingOrCodable(definition) else { throw InvalidRunOutput(kind: label) }
+            _ = try ActorKind(kind.name)
+            try kind.checkEvolution()
+            try checkDeadLetters(of: kind)
+            try InvalidSearchAttributes.check(kind)
+            try kind.retention.validate(kind: label)
+            try InvalidAuthorize.check(definition, kind: label)
+            if let event = kind.events.first(where: { $0.hasPrefix("@") }) {
+                throw EventNameReserved(kind: kind.name, event: event)
+            }
+            kinds.append(kind)
+        }
+        let renamed = kinds.filter { $0.name != $0.names.label }.map { ($0.names.label, $0.name) }
+        try StoredNames.check(
+            Dictionary(uniqueKeysWithValues: renamed), among: kinds.map(\.name), in: "\(type(of: registry))")
+        return kinds
+    }
+
+    private static func checkDeadLetters(of kind: any ActorKindDefinition) throws {
+        for (name, queue) in kind.queues.sorted(by: { $0.key < $1.key }) {
+            guard let deadLetter = queue.rules.deadLetter else { continue }
+            guard deadLetter != name, let other = kind.queues[deadLetter], other.bodyType == queue.bodyType
+            else { throw InvalidDeadLetter(kind: kind.name, queue: name, deadLetter: deadLetter) }
+        }
+    }
+
+    private static func returnsNothingOrCodable<Definition: DurableActor>(_ definition: Definition) -> Bool {
+        let type = Definition.RunOutput.self
+        return type == Void.self || type == Never.self || type is any (Codable & Sendable).Type
+    }
+
+    private static func kind<Definition: DurableActor>(
+        _ definition: Definition, named name: String
+    ) -> any ActorKindDefinition {
+        KindDefinition(name: name, definition: definition)
+    }
+}
+
+/// The error for an event name that starts with `@`, which is reserved for built-in events such as
+/// `@changes`.
+package struct EventNameReserved: Error, CustomStringConvertible {
+    var kind: String
+    var event: String
+    package var description: String { "\(kind): event name \"\(event)\" must not start with @" }
+}
+
+/// The error for a `run` method whose return type cannot be stored.
+package struct InvalidRunOutput: Error, CustomStringConvertible {
+    var kind: String
+    package var description: String { "\(kind): the return type of \"run\" must be Codable and Sendable" }
+}
+
+/// The error for a dead-letter queue that is missing, is the source queue, or has another body type.
+package struct InvalidDeadLetter: Error, CustomStringConvertible {
+    var kind: String
+    var queue: String
+    var deadLetter: String
+    package var description: String {
+        """
+        \(kind): queue "\(queue)" needs a separate dead-letter queue "\(deadLetter)" with the same body \
+        type
+        """
+    }
+}
