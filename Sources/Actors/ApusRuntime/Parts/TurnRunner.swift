@@ -59,7 +59,7 @@ struct TurnRunner {
     /// - Parameters:
     ///   - trace: the trace of the operation that causes the turn.
     ///   - others: the bytes that the caller adds to the record, besides the returned value.
-    ///   - mayExceedOutboxLimit: !isRepeatable if no caller could repeat the turn after `outbox.full`.
+    ///   - mayExceedOutboxLimit: true if no caller could repeat the turn after `outbox.full`.
     ///   - body: returns no effects if it only read.
     func perform<Value>(
         _ place: TurnSite, in trace: TraceContext? = nil, others: Int = 0,
@@ -107,7 +107,9 @@ struct TurnRunner {
         _ body: () throws -> TurnEffects
     ) -> RecordableTurn? {
         do {
-            return try perform(.hook(name), in: trace, mayExceedOutboxLimit: true) { ((), try body()) }.turn
+            return try perform(.hook(name), in: trace, mayExceedOutboxLimit: !isRepeatable) {
+                ((), try body())
+            }.turn
         } catch {
             if !isRepeatable || !(ActorError.Code.outboxFull ~= error) {
                 host.logger.error("\(name) of \(host.address) failed: \(error)")
