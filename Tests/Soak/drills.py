@@ -191,7 +191,8 @@ def lose_majority(drill: Drill, replicas: int) -> None:
     third.kill()
     wait_for("the survivor to notice", lambda: scrape(survivor)["apus_cluster_majority_reachable"] == "0")
     drill.expect_alerts("ApusNodeAway", "ApusMajorityLost")
-    for command in ("status", "cluster show", "cluster nodes", "cluster partitions --troubled"):
+    drill.shell("apus status 2>&1 | grep 'cannot reach a majority'")
+    for command in ("cluster show", "cluster nodes", "cluster partitions --troubled"):
         drill.shell(f"apus {command} | grep 'state.* unknown'")
     drill.kill_all()
     for block in (0, 1 if replicas == 3 else 2):
@@ -201,9 +202,10 @@ def lose_majority(drill: Drill, replicas: int) -> None:
     returned = Node(third.programs, old_directory, free_ports())
     try:
         drill.start(returned)
+        drill.verify(math.inf if replicas == 3 else lost_at - LOSS_SECONDS_MAX)
         if increment(returned, KEYS[0], 1_000_000) is not None:
             raise Failure("a member of the old cluster accepted a write")
-        drill.verify(math.inf if replicas == 3 else lost_at - LOSS_SECONDS_MAX)
+        drill.await_health()
     finally:
         returned.kill()
 
