@@ -27,6 +27,8 @@ private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop
         case "state": turn.state.value = value
         case "message": turn.send(value, to: \.unread)
         case "schedule": turn.schedule(after: .days(1)) { $0.remind(value) }
+        // The first iteration must end, so that the loop stores its state.
+        case "loop": turn.send(false, to: \.stop)
         case "rows": try turn.db.execute("INSERT INTO books VALUES (1), (1)")
         default: break
         }
@@ -35,7 +37,7 @@ private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop
     func run(_ workflow: inout Workflow<Self>) async throws {
         if workflow.key.parts == ["loop"] {
             _ = try await workflow.loop("pages", state: Loop()) { loop, _ -> LoopStep<Bool> in
-                .done(try await loop.next("stop", from: \.stop).body)
+                try await loop.next("stop", from: \.stop).body ? .done(true) : .again
             }
         }
         _ = try await workflow.next("stop", from: \.stop)
