@@ -69,7 +69,7 @@ struct ChatRecoveryTests {
     @Test("A note keeps signed reasoning valid, and reasoning that the provider rejects is omitted")
     func signedReasoning() async throws {
         let thought = MessagePart.reasoning(
-            Reasoning(text: "", providerFields: ProviderFields(provider: "p", json: [:])))
+            Reasoning(text: "", providerFields: ProviderFields(provider: "anthropic", json: [:])))
         let script = ScriptedModel {
             $0.messages.count == 1 ? .call("note", ["value": "tea"]) : .text("Fine.")
         }

@@ -69,10 +69,12 @@ struct ModelContext {
 
     /// Whether a message has provider-specific data, which can be bound to everything before it.
     var hasProviderData: Bool {
-        recent.lazy.flatMap(\.message.parts).contains { part in
+        // Only the built-in protocols count. A custom model expects the current context in the system prompt.
+        let protocols: Set<String?> = ["anthropic", "openai", "openai-output", "openai-responses"]
+        return recent.lazy.flatMap(\.message.parts).contains { part in
             switch part {
-            case .reasoning(let reasoning): reasoning.providerFields != nil
-            case .opaque: true
+            case .reasoning(let reasoning): protocols.contains(reasoning.providerFields?.provider)
+            case .opaque(let fields): protocols.contains(fields.provider)
             default: false
             }
         }
