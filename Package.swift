@@ -411,7 +411,8 @@ let package = Package(
         // Programs written for earlier releases, which see only the public API
         .executableTarget(
             name: "ReleasedProgram", dependencies: ["Apus", "ApusClient", "ApusNode"],
-            path: "Tests/Released/6164b99", exclude: ["data.tar.gz"], packageAccess: false),
+            path: "Tests/Released/6164b99", exclude: ["data.tar.gz"], packageAccess: false,
+            swiftSettings: released),
         .executableTarget(
             name: "SecondReleasedProgram", dependencies: ["Apus", "ApusClient", "ApusNode", "ApusHTTP"],
             path: "Tests/Released/36ae3b2", exclude: ["data.tar.gz"], packageAccess: false,

@@ -84,8 +84,7 @@ import Testing
     }
 
     @Test("An unreachable client times out once and rejoins", arguments: [false, true])
-    func anUnreachableClientTimesOutOnceAndRejoins(crashes: Bool) async throws
-    {
+    func anUnreachableClientTimesOutOnceAndRejoins(crashes: Bool) async throws {
         let node = try await makeNode()
         let (ada, bob) = (try await Guest(node.user("ada")), try await Guest(node.user("bob")))
         try await node.advance(by: .hours(1))

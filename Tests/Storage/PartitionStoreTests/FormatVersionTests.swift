@@ -159,7 +159,8 @@ struct FormatVersionTests {
         #expect(found.hasNewerFormat && found.faults == [expected.description])
     }
 
-    @Test("Schedules reveal that release 0.2 has used a directory", arguments: [ItemSpace.message, .schedule])
+    @Test(
+        "Schedules reveal that release 0.2 has used a directory", arguments: [ItemSpace.message, .schedule])
     func schedulesRevealThatRelease02HasUsedDirectory(space: ItemSpace) throws {
         try append(creation("a", [.wake(at: 5), .put(space, id: [1], [2])]))
         let store = try open()

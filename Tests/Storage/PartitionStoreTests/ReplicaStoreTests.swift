@@ -230,8 +230,7 @@ import Testing
     }
 
     @Test("Records that are never committed stay in the log and let the journal shrink", arguments: [0, 2])
-    func recordsThatAreNeverCommittedStayInLogAndLetJournalShrink(committed: Int) throws
-    {
+    func recordsThatAreNeverCommittedStayInLogAndLetJournalShrink(committed: Int) throws {
         let time = Mutex(Duration.zero)
         var configuration = StoreConfiguration.replica(scratch.sub("data"))
         configuration.journalBytesMax = 128 << 10

@@ -47,7 +47,7 @@ struct SchemaComparison {
             if path.count == 2, key.hasPrefix("action "), path[1] == "input", !type.hasSuffix("?") {
                 return
                     "\(parent) now requires an input, which existing schedules and clients lack; "
-                        + "make it optional"
+                    + "make it optional"
             }
             // Existing clients ignore the new properties of a response.
             let isResponse =
