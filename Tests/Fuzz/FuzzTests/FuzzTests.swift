@@ -134,6 +134,7 @@ struct FuzzTests {
         "ApusRuntime/MemoryStore/MemoryStore": "JournalRecord",
         "ApusRuntime/MemoryStore/NodeStore": "JournalRecord",
         "ApusStorage/PartitionStore/Formats/RowEntries": "RecordRun",
+        "ApusStorage/PartitionStore/MessageNumbers": "JournalRecord",
         "ApusStorage/PartitionStore/State/StateFile": "JournalRecord",
     ]
 
