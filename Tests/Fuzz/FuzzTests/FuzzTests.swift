@@ -21,6 +21,8 @@ struct FuzzTests {
     /// Maps each file that decodes bytes to a target that covers it.
     static let files = [
         "ApusBase/ByteCoding/ByteReader": "TurnBody",
+        // Reads only one varint with `ByteReader`.
+        "ApusStorage/PartitionStore/MessageNumbers": "TurnBody",
         "ApusBase/ByteCoding/Records/AttributeRecord": "AttributeRecord",
         "ApusBase/ByteCoding/Records/AttributeValue": "AttributeRecord",
         "ApusProtocol/Search/ActorSearch": "PeerCall",
@@ -66,6 +68,7 @@ struct FuzzTests {
         "ApusWorkflowCore/BranchRecord": "HistoryEntry",
         "ApusWorkflowCore/HistoryEntry": "HistoryEntry",
         "ApusWorkflowCore/FailureRecord": "HistoryEntry",
+        "ApusWorkflowCore/FanOutItems": "HistoryEntry",
         "ApusWorkflowCore/HistoryPath": "HistoryEntry",
         "ApusWorkflowCore/Run/RunRecord": "RunRecord",
         "ApusWorkflowCore/Run/RunLinks": "RunRecord",
@@ -101,6 +104,7 @@ struct FuzzTests {
         "ApusActorCore/Schedules/ScheduleRule": "ScheduleBook",
         "ApusProtocol/LimitRule": "LimitMessage",
         "ApusActorCore/Limits/LimitMessage": "LimitMessage",
+        "ApusActorCore/Limits/LimitDemand": "LimitMessage",
         "ApusActorCore/Limits/ClaimRecord": "LimitMessage",
         "ApusActorCore/Limits/LimitEntry": "LimitQueue",
         "ApusActorCore/Limits/LimitHeader": "LimitQueue",

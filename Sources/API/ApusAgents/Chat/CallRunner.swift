@@ -26,8 +26,8 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
             // A deploy check ends its replay with an error inside each unfinished call.
             if let report = workflow.deployCheck, let problem = toolbox.rejection(of: pending.call) {
                 report(
-                    "a call of the tool \"\(pending.call.name)\" in an unfinished answer cannot run: \(problem)"
-                )
+                    "a call of the tool \"\(pending.call.name)\" in an unfinished answer "
+                        + "cannot run: \(problem)")
             }
             throw error
         }
