@@ -118,7 +118,10 @@ import Testing
             _ = try await run(testCluster, .down, ClusterRequest.Down(node: node, onlyVoter: true))
         }
         await expectError("the node is not up") { _ = try await promote(2) }
-        #expect(try await promote(3, true).hasSuffix("acknowledged records that it was missing are lost"))
+        #expect(
+            try await promote(3, true).hasSuffix(
+                "acknowledged records that it was missing are lost, including deletions; "
+                    + "it was not a replica, so the partition may now be empty"))
         #expect(testCluster.control.map?[PartitionID(3)]?.dataLossGeneration == 1)
     }
 

@@ -21,8 +21,6 @@ struct FuzzTests {
     /// Maps each file that decodes bytes to a target that covers it.
     static let files = [
         "ApusBase/ByteCoding/ByteReader": "TurnBody",
-        // Reads only one varint with `ByteReader`.
-        "ApusStorage/PartitionStore/MessageNumbers": "TurnBody",
         "ApusBase/ByteCoding/Records/AttributeRecord": "AttributeRecord",
         "ApusBase/ByteCoding/Records/AttributeValue": "AttributeRecord",
         "ApusProtocol/Search/ActorSearch": "PeerCall",

@@ -96,6 +96,8 @@ private struct ActorDeletion: Sendable {
     private func delete(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
         guard !isPreview else { return try await check(target) }
         let condition = CommandCondition(run: target.run, filter: filter, skipsKept: !includesKept)
+        var node = node
+        node.waitsForUpgrade = false
         do throws(OperatorFailure) {
             let json = try await node.perform(.delete(condition), on: target.address, key: UUID().uuidString)
             let outcome: SteeringOutcome = try node.decode(from: json)

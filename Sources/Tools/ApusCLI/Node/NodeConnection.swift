@@ -10,6 +10,8 @@ package struct NodeConnection: Sendable {
     package let location: NodeLocation
     /// The time at which `sendWithRetries` stops retrying. The default is one minute after each call starts.
     var deadline: ContinuousClock.Instant?
+    /// Whether `sendWithRetries` repeats a request that needs a newer format version.
+    var waitsForUpgrade: Bool = true
     private let caller: HTTPCaller
     private final class Contact: Sendable { let wasMade = Atomic(false) }
     /// Whether a connection to the node has ever been made.
@@ -80,6 +82,9 @@ package struct NodeConnection: Sendable {
             do throws(OperatorFailure) {
                 return try await send(method, path, body, key: key, within: min(left, Self.responseTimeout))
             } catch {
+                if !waitsForUpgrade, case .refused(let cause) = error, cause.is(.upgradePending) {
+                    throw error
+                }
                 guard contact.wasMade.load(ordering: .relaxed), error.isTransient, deadline > .now else {
                     throw error
                 }
