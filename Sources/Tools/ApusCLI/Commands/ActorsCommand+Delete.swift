@@ -99,17 +99,7 @@ private struct ActorDeletion: Sendable {
         var node = node
         node.waitsForUpgrade = false
         do throws(OperatorFailure) {
-            let (key, timeout) = (UUID().uuidString, NodeConnection.responseTimeout)
-            var json: [UInt8] = []
-            // Make a single attempt first, because retries would wait a minute for a pending upgrade.
-            do throws(OperatorFailure) {
-                json = try await node.perform(
-                    .delete(condition), on: target.address, key: key, onceWithin: timeout)
-            } catch {
-                if case .refused(let cause) = error, cause.is(.upgradePending) { throw error }
-                guard error.isTransient else { throw error }
-                json = try await node.perform(.delete(condition), on: target.address, key: key)
-            }
+            let json = try await node.perform(.delete(condition), on: target.address, key: UUID().uuidString)
             let outcome: SteeringOutcome = try node.decode(from: json)
             return outcome.changed
                 ? .deleted(status: target.status ?? "unknown") : outcome == .kept ? .kept : .changed
