@@ -17,7 +17,7 @@ KEYS: dict[str, Any] = {
 # The `iss` claim and the other characteristic claims of each provider.
 CLAIMS: dict[str, tuple[str, dict[str, Any]]] = {
     "Apple": ("https://appleid.apple.com", {"aud": "SERVICES_ID", "nonce_supported": True}),
-    "Auth0": ("https://DOMAIN/", {"aud": ["API_IDENTIFIER", "https://DOMAIN/userinfo"], "azp": "app"}),
+    "Auth0": ("https://DOMAIN/", {"aud": ["API_IDENTIFIER", "https://DOMAIN/userinfo"], "client_id": "app"}),
     "Clerk": ("https://FRONTEND_API", {"azp": "https://APP_HOST", "fva": [7, -1], "o": {"id": "org"}}),
     "Cognito": (
         "https://cognito-idp.REGION.amazonaws.com/POOL_ID",

@@ -152,7 +152,7 @@ public struct WebhookSignature: Sendable {
 
     /// Meta's `X-Hub-Signature-256` header. The node confirms verification requests that have `verifyToken`.
     public static func meta(secrets: [String], verifyToken: String) -> Self {
-        var signature = Self(scheme: .init(hubFormat, secrets: secrets))
+        var signature = Self(scheme: .init(hubFormat, secrets: secrets), bodyBytesMax: 3 << 20)
         let tokens = SignatureScheme(hubFormat, secrets: [verifyToken]).secrets.map(\.exact)
         signature.verify = { request in
             guard let token = request.query("hub.verify_token"), tokens.contains(token.exact) else {
