@@ -69,7 +69,7 @@ package protocol ActorKindDefinition: Sendable {
     /// Fails with `actor.validation_error` if the action's input does not decode.
     func validate(input: [UInt8], of action: String) throws(ActorError)
     func makeInstance(
-        key: ActorKey, database: any DatabaseSource, streams: any StreamSource,
+        key: ActorKey, database: any DatabaseSource, streams: any StreamSource, blobs: any BlobSource,
         connections: (any ConnectionSource)?
     ) -> any ActorInstance
     var migrations: [SQL] { get }
@@ -214,10 +214,11 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     func validate(input: [UInt8], of action: String) throws(ActorError) { try validators[action]?(input) }
 
     func makeInstance(
-        key: ActorKey, database: any DatabaseSource, streams: any StreamSource,
+        key: ActorKey, database: any DatabaseSource, streams: any StreamSource, blobs: any BlobSource,
         connections: (any ConnectionSource)?
     ) -> any ActorInstance {
-        TypedInstance(self, key: key, database: database, streams: streams, connections: connections)
+        TypedInstance(
+            self, key: key, database: database, streams: streams, blobs: blobs, connections: connections)
     }
 }
 
@@ -274,18 +275,20 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     let key: ActorKey
     let database: any DatabaseSource
     let streams: any StreamSource
+    let blobs: any BlobSource
     let connections: (any ConnectionSource)?
     /// Protected by a lock, because user code can read `workflow.state` on any thread.
     private let live: Mutex<LiveState>
 
     init(
         _ kind: KindDefinition<Definition>, key: ActorKey, database: any DatabaseSource,
-        streams: any StreamSource, connections: (any ConnectionSource)?
+        streams: any StreamSource, blobs: any BlobSource, connections: (any ConnectionSource)?
     ) {
         self.kind = kind
         self.key = key
         self.database = database
         self.streams = streams
+        self.blobs = blobs
         self.connections = connections
         live = Mutex(LiveState(state: Definition.State(), memory: kind.definition.makeMemory(), encoded: []))
     }

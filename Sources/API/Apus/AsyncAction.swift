@@ -210,6 +210,8 @@ package protocol ActionDriver: AnyObject, Sendable {
     ) async throws -> OperationResult
     /// Reads the database as of the latest turn, and returns when that turn is committed.
     @concurrent func rows(_ sql: SQL) async throws -> [SQLRow]
+    /// Performs a blob request at an actor, or at the action's actor if the address is nil.
+    @concurrent func perform(_ request: BlobRequest, at address: ActorAddress?) async throws -> Payload
     /// Starts to read one of the actor's durable streams. The closure returns the JSON of each event.
     func readStream(_ request: StreamRequest) -> () async throws -> Payload?
     /// Calls another actor and returns its output as JSON, or nil after the timeout.

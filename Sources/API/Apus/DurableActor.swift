@@ -309,16 +309,19 @@ public struct ActorOptions: Sendable {
     public var retainedIterations: Int
     /// The maximum number of operations in a run's history. Use `loop` for a run that continues indefinitely.
     public var historyMax: Int
+    /// The maximum size of a blob that a client uploads. With the default of 0, clients cannot upload.
+    public var uploadBytesMax: Int
 
     /// Creates options. Each parameter sets the property of the same name.
     public init(
         idle: Duration = .seconds(30), actionTimeout: Duration = .seconds(60), retainedIterations: Int = 20,
-        historyMax: Int = 50_000, turnTimeout: Duration = .seconds(30)
+        historyMax: Int = 50_000, turnTimeout: Duration = .seconds(30), uploadBytesMax: Int = 0
     ) {
         self.idle = idle
         self.actionTimeout = actionTimeout
         self.retainedIterations = retainedIterations
         self.historyMax = historyMax
+        self.uploadBytesMax = uploadBytesMax
         self.turnTimeout = turnTimeout
     }
 }

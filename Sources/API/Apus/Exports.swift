@@ -11,6 +11,7 @@
 @_exported import struct ApusActorCore.StreamOffset
 @_exported import enum ApusActorCore.StreamPosition
 @_exported import struct ApusBase.ActorKey
+@_exported import struct ApusBase.Blob
 @_exported import struct ApusBase.DatabaseError
 @_exported import struct ApusBase.SQL
 @_exported import protocol ApusBase.SQLPerformer

@@ -1,4 +1,6 @@
 import ApusActorCore
+import ApusBase
+import ApusProtocol
 import Synchronization
 
 /// The host operations that an attempt can call from any thread. Calls for an attempt that has ended are
@@ -9,6 +11,10 @@ package protocol AttemptControl: AnyObject, Sendable {
     func pauseLimit(for delay: Duration, attempt: Int)
     /// Appends JSON to a stream. Throws if the attempt has ended.
     @concurrent func emit(_ value: [UInt8], to stream: StreamSettings, attempt: Int) async throws
+    /// Performs a blob request at an actor, or at the step's actor if the address is nil.
+    @concurrent func perform(
+        _ request: BlobRequest, at address: ActorAddress?, attempt: Int
+    ) async throws -> Payload
 }
 
 extension StepAttempt {

@@ -234,6 +234,7 @@ package struct TurnEffects: Sendable {
     package var posts: [OutgoingPost] = []
     package var schedules: [ScheduleChange] = []
     package var streams: [StreamChange] = []
+    package var blobs: [BlobChange] = []
     package var connections: [ConnectionChange] = []
     package var countedEvents: [CountedEvent] = []
     /// Applies the turn's changes to the actor's `memory`. Call it when the turn can no longer fail.
@@ -248,5 +249,6 @@ package struct TurnEffects: Sendable {
     package var isEmpty: Bool {
         state == nil && broadcasts.isEmpty && messages.isEmpty && posts.isEmpty && schedules.isEmpty
             && streams.isEmpty && connections.isEmpty && !destroys && isKept == nil && decisions.isEmpty
+            && blobs.isEmpty
     }
 }

@@ -81,7 +81,7 @@ public struct Webhook<Definition: DurableActor>: Sendable {
         var route = WebhookRoute(
             kind: kind, name: name, queue: try queue(), scheme: signature.scheme,
             acceptsClients: acceptsClients
-        ) { try await handle($0) }
+        ) { raw in try await WebhookBlobs.$kind.withValue(kind.name) { try await handle(raw) } }
         (route.bodyBytesMax, route.handlesVerification) = (bodyBytesMax, verify != nil)
         return route
     }
@@ -105,6 +105,7 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
     public var key: [String]
     /// The provider's ID of the event. An actor receives each ID once within 31 days.
     public var eventID: String
+    var blobs: [BlobContent] = []
 
     /// Creates a message for the actor with `key`. `eventID` identifies repeated deliveries.
     public init(_ body: Body, key: [String], eventID: String) {
@@ -116,7 +117,13 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
         guard !eventID.isEmpty else { throw ActorError.validation("the event ID is empty", field: "eventID") }
         let actorKey: ActorKey
         do { actorKey = try ActorKey(key) } catch { throw ActorError.validation("\(error)", field: "key") }
-        return .init(key: actorKey, body: Payload(try PayloadCoding.encode(body)), eventID: eventID)
+        guard blobs.allSatisfy({ $0.blob.key == key }) else {
+            throw ActorError.validation("the key was changed after blobs were stored", field: "key")
+        }
+        var message = WebhookRoute.Message(
+            key: actorKey, body: Payload(try PayloadCoding.encode(body)), eventID: eventID)
+        message.blobs = blobs
+        return message
     }
 }
 

@@ -18,16 +18,23 @@ extension TestNode {
     public func sendWebhook<Definition: DurableActor>(
         _ name: String, of kind: KeyPath<R, Definition>, body: String, headers: [String: String] = [:]
     ) async throws {
+        try await sendWebhook(name, of: kind, bytes: Array(body.utf8), headers: headers)
+    }
+
+    /// Sends a signed request with a binary body, such as a form with attachments, to a webhook.
+    public func sendWebhook<Definition: DurableActor>(
+        _ name: String, of kind: KeyPath<R, Definition>, bytes: [UInt8], headers: [String: String] = [:]
+    ) async throws {
         let kind = try RegistryTable<R>.shared.name(of: kind)
         guard let route = webhooks.first(where: { $0.kind.name == kind && $0.name == name }) else {
             throw ActorError(.routeNotFound, "kind \(kind) declares no webhook \"\(name)\"")
         }
         let signature = route.scheme?.headers(
-            signing: Array(body.utf8), now: UInt64(Date().timeIntervalSince1970))
+            signing: bytes, now: UInt64(Date().timeIntervalSince1970))
         let request = RawRequest(
             method: "POST", target: route.path,
             headers: headers.map { RawHeader($0, $1) } + (signature ?? []),
-            body: Array(body.utf8))
+            body: bytes)
         _ = try await route.deliver(request, submit: restartableHost.submit)
     }
 }

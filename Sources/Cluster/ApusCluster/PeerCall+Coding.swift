@@ -53,9 +53,31 @@ extension ByteWriter {
             string(request.target)
             headers(request.headers)
             blob(request.body)
+        case .blob(.write(let write)) where write.origin != .trusted:
+            byte(10)
+            self.write(write)
+        case .blob(.read(let id, let offset, isBinary: true)):
+            byte(11)
+            string(id)
+            varint(offset)
         // Other operations are encoded as actions, which an older node rejects immediately as unknown.
         default: self.operation(.action(operation.definition.action, input: operation.input))
         }
+    }
+
+    private mutating func write(_ write: BlobWrite) {
+        string(write.id)
+        for text in [write.name, write.contentType] { optional(text) { $0.string($1) } }
+        if case .webhook(let holder, let queue, let eventKey) = write.origin {
+            bool(true)
+            for text in [holder, queue, eventKey] { string(text) }
+        } else {
+            bool(false)
+        }
+        varint(write.offset)
+        optional(write.size) { $0.varint($1) }
+        optional(write.fingerprint) { $0.varint($1) }
+        blob(write.bytes)
     }
 
     private mutating func options(_ options: MessageOptions) {
@@ -134,6 +156,8 @@ extension ActorRequest {
     /// Returns the request without the fields that nodes at `version` cannot decode.
     func readable(at version: FormatVersion) -> ActorRequest {
         var request = self
+        // Every node rejects this action as unknown, and `explained` reports the pending upgrade.
+        if version < .v4, case .blob = operation { request.operation = .action("apus:blob", input: .null) }
         guard version < .v3 else { return request }
         (request.caller, request.context, request.actorTrace, request.stream) = (nil, nil, nil, nil)
         return request
@@ -144,6 +168,11 @@ extension CallOutcome {
     /// Replaces errors that are caused by a pending upgrade with `upgradePending`. For example, a version 1
     /// owner reports newer operations as unknown actions.
     func explained(for request: ActorRequest, at version: FormatVersion) -> CallOutcome {
+        if version < .v4, case .blob = request.operation, case .answered(.failure(let error)) = self,
+            error.is(.actionNotFound)
+        {
+            return .answered(.failure(.upgradePending("this operation", needs: .v4)))
+        }
         if version < .v3, request.stream != nil, case .answered(.failure(let error)) = self,
             error.is(.streamRequired)
         {
@@ -203,8 +232,25 @@ extension ByteReader {
             return .http(
                 RawRequest(
                     method: try string(), target: try string(), headers: try headers(), body: try blob()))
+        case 10: return .blob(.write(try blobWrite()))
+        case 11:
+            return .blob(.read(id: try string(), offset: try count("an offset", limit: .max), isBinary: true))
         case let kind: throw .unknown(what: "request operation", value: UInt64(kind))
         }
+    }
+
+    private mutating func blobWrite() throws(WireError) -> BlobWrite {
+        var write = BlobWrite(
+            id: try string(), name: try bool() ? try string() : nil,
+            contentType: try bool() ? try string() : nil, from: .client)
+        if try bool() {
+            write.origin = .webhook(holder: try string(), queue: try string(), eventKey: try string())
+        }
+        write.offset = try count("an offset", limit: Blob.bytesMax)
+        write.size = try bool() ? try count("the bytes of a blob", limit: .max) : nil
+        write.fingerprint = try bool() ? try varint() : nil
+        write.bytes = try blob()
+        return write
     }
 
     private mutating func payload() throws(WireError) -> Payload { Payload(try blob()) }

@@ -65,6 +65,18 @@ struct ActorRouteParser {
                     method, ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"])
             }
             return .actor(address, .request, ["method": method, "target": target])
+        case ("blobs", 1) where method == "POST" || method == "PUT":
+            // `URLSearchParams` and curl encode a space as a plus sign.
+            return .upload(address, name: HTTPRoute.parameters(query.replacing("+", with: " "))["name"])
+        case ("blobs", 2) where isRead:
+            let forcesDownload = query.split(separator: "&").contains {
+                ["download", "download=", "download=true", "download=1"].contains($0)
+            }
+            return .download(
+                BlobDownload(address: address, id: try Self.name(route), forcesDownload: forcesDownload))
+        case ("blobs", 1) where !isRead: throw HTTPRoute.notAllowed(method, ["GET", "HEAD", "POST", "PUT"])
+        case ("blobs", 2) where method != "DELETE":
+            throw HTTPRoute.notAllowed(method, ["GET", "HEAD", "DELETE"])
         // Released nodes also accept this route.
         case ("database", 2) where route.last == "describe" && method == "POST":
             return .actor(address, DatabaseRequest(.describe).definition)

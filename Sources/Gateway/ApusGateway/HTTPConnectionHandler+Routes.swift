@@ -57,6 +57,8 @@ extension HTTPConnectionHandler {
             fetch { _ in Payload(await document.make()) }
         case .success(.actor(let address, let definition, let values)):
             submit(exchange, address, definition, values)
+        case .success(.upload): exchange.upload?.proceed(exchange, self)
+        case .success(.download(let download)): download.start(exchange, self)
         case .success(.databaseUnlessActor(_, let actor)): submit(exchange, actor, .describe)
         case .success(.events(let actor, let event, let position, let other)):
             stream(

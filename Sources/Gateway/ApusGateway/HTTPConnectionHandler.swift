@@ -110,8 +110,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             if before <= Self.anonymousBodyMax, before + part.readableBytes > Self.anonymousBodyMax,
                 let refusal = refusal(of: exchange)
             {
-                answer(HTTPAnswer(refusal), closing: true)
+                return answer(HTTPAnswer(refusal), closing: true)
             }
+            exchange.upload?.proceed(exchange, self)
         case (.end, .receiving(let exchange)):
             activity.messageEnded()
             phase = .answering(exchange)
@@ -154,6 +155,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     /// The fully received request that is waiting for its response, if any.
     var answering: HTTPExchange? { if case .answering(let exchange) = phase { exchange } else { nil } }
 
+    var current: HTTPExchange? { if case .receiving(let exchange) = phase { exchange } else { answering } }
     func isAnswering(_ exchange: HTTPExchange) -> Bool { answering === exchange }
 
     func submit(_ request: ActorRequest, _ exchange: HTTPExchange) {
@@ -209,6 +211,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     func receive(_ delivery: Delivery) {
         if case .event(let id, let pauses, let event) = delivery { return receive(event, id, pauses) }
+        if case .verdict(let verdict, let then) = delivery { return then.value(verdict) }
+        if case .result(let result, let then) = delivery { return then.value(result) }
         if case .streaming(let body as ReplyBody, _) = phase { return receive(delivery, for: body) }
         guard case .answering(let exchange) = phase else { return }
         switch delivery {
@@ -245,8 +249,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             answer(found)
         case .document(.failure(let error)): answer(HTTPAnswer(error))
         case .response(let response): answer(response)
-        case .verdict(let verdict, let then): then.value(verdict)
-        case .event, .map: break
+        case .event, .map, .verdict, .result: break
         }
     }
 
@@ -258,11 +261,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     /// Writes the response to the current request. If `closing` is true, the connection closes afterwards.
     func answer(_ answer: HTTPAnswer, closing: Bool = false) {
         guard let context else { return }
-        let exchange: HTTPExchange?
-        switch phase {
-        case .receiving(let current), .answering(let current): exchange = current
-        default: exchange = nil
-        }
+        let exchange = current
         let answer = exchange?.mcpCall?.result(from: answer) ?? answer.adapted(to: exchange)
         let keepAlive =
             exchange?.keepAlive == true && !closing && !isStopping && !gateway.departure.hasBegun

@@ -35,8 +35,10 @@ final class HTTPExchange {
     let hasForeignHost: Bool
     /// Whether the token expired or was revoked during the request.
     var hasOutlivedToken = false
-    /// The raw request data for `onRequest` or a webhook, or `nil` for other routes.
+    /// The raw request data for `onRequest`, a webhook or a download, or `nil` for other routes.
     private(set) var raw: RawExchange?
+    /// Consumes `body` while it arrives, if the request uploads a blob.
+    private(set) var upload: BlobUpload?
     /// The request headers for `/mcp`. Empty for other routes.
     private(set) var mcpHeaders = HTTPHeaders()
     /// The MCP tool call that this request performs, if any.
@@ -93,6 +95,9 @@ final class HTTPExchange {
             case .actor(_, .request, _), .webhook: break
             default: if let rejection = head.encodingRejection { throw HTTPRoute.Refusal(error: rejection) }
             }
+            if case .upload(let address, let name) = route {
+                upload = try BlobUpload(to: address, name: name, head.headers)
+            }
             self.route = .success(route)
             switch route {
             case .webhook(let kind, let name):
@@ -103,6 +108,9 @@ final class HTTPExchange {
             case .actor(_, .request, _):
                 bodyBytesMax = configuration.inputBytesMax
                 raw = RawExchange(head: head, hidesToken: configuration.access.operatorDigest != nil)
+            case .upload: bodyBytesMax = Blob.bytesMax
+            case .download:
+                (bodyBytesMax, raw) = (configuration.bodyBytesMax, RawExchange(head: head, hidesToken: false))
             case .mcp: (bodyBytesMax, mcpHeaders) = (configuration.inputBytesMax, head.headers)
             case .cluster: bodyBytesMax = min(configuration.bodyBytesMax, Self.clusterBodyBytesMax)
             default: bodyBytesMax = configuration.bodyBytesMax
@@ -327,6 +335,7 @@ struct HTTPAnswer {
             name: "access-control-allow-headers",
             value: "Authorization, Content-Type, Idempotency-Key, Last-Event-ID, X-Request-Id, X-Time-Left-Ms"
                 + ", Traceparent, Tracestate, MCP-Protocol-Version, Mcp-Method, Mcp-Name"
+                + ", Range, If-Range, If-None-Match"
         )
         headers.add(name: "access-control-allow-private-network", value: "true")
         headers.add(name: "access-control-max-age", value: "600")

@@ -25,6 +25,9 @@ package enum HTTPRoute: Hashable, Sendable {
     /// A path that ends with `/events/{name}`, which is a part of the key if the kind has no such event.
     /// `after` is the position of the last event that the client received.
     case events(ActorAddress, String, after: String?, unlessActor: ActorAddress?)
+    /// A request whose body becomes a blob.
+    case upload(ActorAddress, name: String?)
+    case download(BlobDownload)
     case cluster(ClusterOperation)
     case access(AccessOperation)
     case backup(BackupOperation)

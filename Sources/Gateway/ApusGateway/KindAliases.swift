@@ -16,6 +16,11 @@ package struct KindAliases: Sendable {
             .databaseUnlessActor(resolve(first), resolve(second))
         case .events(let address, let name, let position, let other):
             .events(resolve(address), name, after: position, unlessActor: other.map(resolve))
+        case .upload(let address, let name): .upload(resolve(address), name: name)
+        case .download(let blob):
+            .download(
+                BlobDownload(address: resolve(blob.address), id: blob.id, forcesDownload: blob.forcesDownload)
+            )
         case .search(let search): .search(resolve(search))
         case .bulkCommand(let name, let search): .bulkCommand(name, resolve(search))
         case .webhook(let kind, let name): .webhook(kind: storedNames[kind]?.name ?? kind, name: name)

@@ -10,6 +10,7 @@ enum Delivery: Sendable {
     /// An event. `pauses` is the pause count at the time of subscribing, and is used to detect stale events.
     case event(id: UInt64, pauses: Int, EventDelivery)
     case verdict(KindDecision, then: NIOLoopBound<(KindDecision) -> Void>)
+    case result(Result<ActorReply, ActorError>, then: NIOLoopBound<(Result<ActorReply, ActorError>) -> Void>)
     case document(Result<Payload, ActorError>)
     case response(HTTPAnswer)
     case map(id: UInt64, Result<Payload, ActorError>)
@@ -60,6 +61,14 @@ final class LoopWorkQueue: Sendable {
     ) -> @Sendable (KindDecision) -> Void {
         let (receiver, then) = (NIOLoopBound(receiver, eventLoop: loop), NIOLoopBound(then, eventLoop: loop))
         return { self.post(.verdict($0, then: then), to: receiver) }
+    }
+
+    /// Like `authCallback`, for the reply to a request that is only a part of an HTTP exchange.
+    func replyCallback(
+        for receiver: any DeliveryReceiver, _ then: @escaping (Result<ActorReply, ActorError>) -> Void
+    ) -> @Sendable (Result<ActorReply, ActorError>) -> Void {
+        let (receiver, then) = (NIOLoopBound(receiver, eventLoop: loop), NIOLoopBound(then, eventLoop: loop))
+        return { self.post(.result($0, then: then), to: receiver) }
     }
 
     /// Drops all further deliveries. Called after the connections have closed, before the loop shuts down.

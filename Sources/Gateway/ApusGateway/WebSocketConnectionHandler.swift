@@ -334,7 +334,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             while !awaitsAuth, phase == .open, let held = heldFrames.popFirst() {
                 perform(held.frame, bytes: held.bytes)
             }
-        case .document, .response: break
+        case .document, .response, .result: break
         }
     }
 

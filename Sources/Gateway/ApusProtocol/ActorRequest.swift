@@ -60,6 +60,8 @@ package struct ActorRequest: Sendable {
         case http(RawRequest)
         /// Opens, uses, closes or lists connections.
         case connection(ConnectionRequest)
+        /// Writes, reads, lists or deletes blobs. The reply is an `output`.
+        case blob(BlobRequest)
     }
 
     package var target: ActorAddress

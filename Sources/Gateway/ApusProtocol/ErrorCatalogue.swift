@@ -311,6 +311,17 @@ extension ActorError.Code {
         "stream.interrupted", 503, retry: .later,
         "Start the stream again. Yield values with positions so that clients resume automatically.")
 
+    /// The blob is incomplete, or it or its actor was deleted.
+    public static let blobNotFound = Self(
+        "blob.not_found", 404, "Check the reference. To keep a blob longer than its actor, copy it.")
+    /// An upload paused for an hour, skipped a part, or lost its actor.
+    public static let uploadInterrupted = Self(
+        "blob.upload_interrupted", 409, retry: .later, "Start the upload again.")
+    /// The actor has too many unfinished uploads.
+    public static let tooManyUploads = Self(
+        "blob.too_many_uploads", 429, retry: .later,
+        "Finish or abort other uploads, or store fewer blobs in one step.")
+
     /// The kind does not implement `onConnect`, or the request was sent over HTTP.
     public static let connectionsUnsupported = Self(
         "connection.unsupported", 400, "Implement `onConnect`, and connect with a WebSocket client.")
@@ -348,5 +359,6 @@ extension ActorError.Code {
         clusterCommandFailed, notClustered, alreadyMember, notAdmitted, notFounder, unknownNode,
         unknownPartition, unknownJoinToken, streamRequired, streamInterrupted, streamExpired, streamNotFound,
         connectionsUnsupported, connectionClosed, tooManyConnections, tooManySignals, streamEnded,
+        blobNotFound, uploadInterrupted, tooManyUploads,
     ]
 }

@@ -7,6 +7,8 @@ package struct WebhookRoute: Sendable {
         package var key: ActorKey
         package var body: Payload
         package var eventID: String
+        /// The blobs to which the body refers.
+        package var blobs: [BlobContent] = []
 
         package init(key: ActorKey, body: Payload, eventID: String) {
             (self.key, self.body, self.eventID) = (key, body, eventID)

@@ -36,6 +36,7 @@ extension ActorRequest.Operation {
         switch self {
         case .action(let name, _): return !kind.queries.contains(name)
         case .http(let request): return !["GET", "HEAD", "OPTIONS"].contains(request.method)
+        case .blob(.write): return true
         case .database: return definition.scope != .read
         case .steer(let steering):
             if case .restore = steering.command { return true }

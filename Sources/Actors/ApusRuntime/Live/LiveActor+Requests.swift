@@ -43,6 +43,7 @@ extension LiveActor {
                 (reply, try instance.destroy(now: now, caller: request.request.context))
             }
         case .database(let use): parts.database.perform(use, request, self)
+        case .blob(let use): BlobService.perform(use, request, self)
         case .connection(let use): parts.connections?.perform(use, request, self)
         // The shard handles all other operations itself.
         default: request.reply(.failure(.internalError))

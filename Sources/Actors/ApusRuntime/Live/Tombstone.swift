@@ -56,6 +56,12 @@ struct Tombstone {
 
     /// Returns the stored response to a duplicate request; nil if the request is new.
     func answer(to request: ActorRequest) -> Result<ActorReply, ActorError>? {
+        if case .blob(.write(let write)) = request.operation,
+            case .webhook(_, let queue, let key) = write.origin
+        {
+            let isNew = memory.check(.message(queue: queue, key: key, isAwaited: false)) == .new
+            return isNew ? nil : .success(.accepted(0))
+        }
         guard let identity = request.identityInActor else { return nil }
         // Time zero disables key expiry, because `expire` deletes the keys after the retention period.
         if IdempotencyKeyCheck(request, against: memory, at: Timestamp(rawValue: 0)) == .reused {

@@ -10,6 +10,7 @@ final class ActorParts {
     let attributes = AttributePart()
     let schedules = SchedulePart()
     let streams = StreamPart()
+    let blobs: BlobPart = BlobPart()
     let retention = RetentionPart()
     let traces = TracePart()
     let queues: QueuePart
@@ -30,7 +31,7 @@ final class ActorParts {
         connections = rules.map(ConnectionPart.init)
         database = DatabasePart(
             LiveDatabase(pages, among: others, isSimulated: isSimulated), pages, deduplication)
-        queues = QueuePart(deduplication, outbox)
+        queues = QueuePart(deduplication, outbox, blobs)
         actions = ActionPart(deduplication)
         streaming = StreamingPart(actions)
     }
@@ -46,6 +47,7 @@ final class ActorParts {
         try visit(streaming)
         try visit(database)
         try visit(streams)
+        try visit(blobs)
         try visit(attributes)
         if let connections { try visit(connections) }
         try visit(traces)

@@ -35,9 +35,10 @@ final class QueuePart: ActorPart {
     private(set) var mailbox = MailboxCore()
     private let deduplication: DeduplicationPart
     private let outbox: OutboxPart
+    private let blobs: BlobPart
 
-    init(_ deduplication: DeduplicationPart, _ outbox: OutboxPart) {
-        (self.deduplication, self.outbox) = (deduplication, outbox)
+    init(_ deduplication: DeduplicationPart, _ outbox: OutboxPart, _ blobs: BlobPart) {
+        (self.deduplication, self.outbox, self.blobs) = (deduplication, outbox, blobs)
     }
 
     func restore(_ host: any PartHost) throws {
@@ -168,9 +169,11 @@ final class QueuePart: ActorPart {
     ) {
         var rules: QueueRules
         let isRefused: Bool
+        let blobHolder: String?
         do throws(ActorError) {
             rules = try validate(body.bytes, for: queue, options, isAwaited: waits, host)
             if waits, host.waiterCount >= host.settings.waitersMax { throw .overloaded }
+            blobHolder = try blobs.holder(of: request.request)
             isRefused = waits ? host.hasRunEnded : try host.rejectsMessages
         } catch { return request.reply(.failure(error)) }
         if !waits, options.deduplicationKey?.hasPrefix(WebhookEventKey.prefix) == true,
@@ -205,7 +208,8 @@ final class QueuePart: ActorPart {
         let accepted = ActorReply.accepted(message.number)
         let memory = deduplication.remember(
             request.request, waits ? .message(message.number) : .result(.success(accepted)), host)
-        store(message, memory, host) { if !waits { request.reply(.success(accepted)) } }
+        let published = blobHolder.map { blobs.release(heldBy: $0, publishing: true, host) } ?? []
+        store(message, published + memory, host) { if !waits { request.reply(.success(accepted)) } }
         if waits { host.wait(for: message.number, timeout, request) }
     }
 

@@ -12,7 +12,7 @@ struct Activation: ActorProcedure {
 
     private func makeInstance() -> any ActorInstance {
         actor.kind.makeInstance(
-            key: address.key, database: parts.database.connection, streams: parts.streams,
+            key: address.key, database: parts.database.connection, streams: parts.streams, blobs: parts.blobs,
             connections: parts.connections)
     }
 

@@ -1,6 +1,7 @@
 import Apus
 import ApusActorCore
 import ApusBase
+import ApusProtocol
 import ApusTracing
 import ApusWorkflowCore
 
@@ -37,8 +38,11 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var limitPause: Duration?
     /// The running attempt, if it has written to a stream.
     var streamWriter: StreamRegistry.Writer?
-    /// The number of the last attempt that may no longer write to streams.
+    /// The number of the last attempt that may no longer write to streams or blobs.
     var streamsClosed: UInt64 = 0
+    /// Whether the running attempt has written to a blob.
+    var holdsBlobs: Bool = false
+    var hasOutput: Bool { streamWriter != nil || holdsBlobs }
     /// The last attempt that is known to have trapped.
     var trappedAttempt: UInt64?
     /// The value of an effect that succeeded, if that value cannot be stored.
@@ -104,6 +108,20 @@ extension StepExecution: AttemptControl {
                 let call = OpenOperation(continuation, of: runner.run.host, lost: CancellationError())
                 runner.run.host.whenFree {
                     self.runner.emitter.emit(value, to: stream, from: self, attempt: UInt64(attempt), call)
+                }
+            }
+        }
+    }
+
+    @concurrent func perform(
+        _ request: BlobRequest, at address: ActorAddress?, attempt: Int
+    ) async throws -> Payload {
+        try await withUnsafeThrowingContinuation { (continuation: UnsafeContinuation<Payload, any Error>) in
+            runner.run.host.executor.perform { [self] in
+                let call = OpenOperation(continuation, of: runner.run.host, lost: CancellationError())
+                runner.run.host.whenFree {
+                    self.runner.emitter.perform(
+                        request, at: address, from: self, attempt: UInt64(attempt), call)
                 }
             }
         }

@@ -325,7 +325,7 @@ struct StepRunner {
     /// - Returns: the step's final entry; nil if the code no longer waits for the step.
     private func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
         run.state.steps.open[step.ticket] = nil
-        if step.streamWriter != nil { emitter.end(step, state.keepsResult ? nil : .failed) }
+        if step.hasOutput { emitter.end(step, state.keepsResult ? nil : .failed) }
         let entry = run.state.core.end(step.ticket, state, at: run.now)
         run.publishPosition(at: step.node)
         return entry

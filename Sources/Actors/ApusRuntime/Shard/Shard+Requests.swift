@@ -78,6 +78,8 @@ extension Shard {
         case .delete(let condition): try delete(request, partition, if: condition)
         case .connection(let use):
             if try !partition.connections.serve(use, request) { try perform(request, partition) }
+        case .blob(let use):
+            if try !BlobService(partition: partition).serve(use, request) { try perform(request, partition) }
         case .steer(let steering): try steer(request, partition, steering)
         case .action(let name, let input):
             let kind = try kind(address)

@@ -1,9 +1,10 @@
 import Apus
 import ApusActorCore
+import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// Connects the attempts of steps with the actor's streams.
+/// Connects the attempts of steps with the actor's streams and blobs.
 struct StepEmitter {
     let runner: StepRunner
     private var host: any RunHost { runner.run.host }
@@ -32,11 +33,34 @@ struct StepEmitter {
         }
     }
 
-    /// Ends the current attempt in the streams. The record that stores the attempt's outcome must follow.
+    /// Performs a blob request on behalf of an attempt, which holds the blobs that it writes.
+    func perform(
+        _ request: BlobRequest, at address: ActorAddress?, from step: StepExecution, attempt number: UInt64,
+        _ call: OpenOperation<Payload>
+    ) {
+        guard runner.isRunning(step, number), step.streamsClosed < number, let actor = host as? LiveActor
+        else { return call.lose() }
+        runner.heartbeat(of: step, number)
+        guard case .write(var write) = request else {
+            return BlobService.perform(request, at: address, for: actor, call)
+        }
+        guard host.formatVersion >= .v4 else {
+            let error = ActorError.blobsNeedUpgrade
+            runner.run.execution.stall(error.stallReason, cause: error)
+            return call.lose()
+        }
+        (write.origin, write.fingerprint, step.holdsBlobs) = (.attempt(holder: "\(step.ticket)"), nil, true)
+        BlobService.perform(.write(write), at: nil, for: actor, call)
+    }
+
+    /// Ends the current attempt in the streams, and publishes or deletes its blobs. The record that stores
+    /// the attempt's outcome must follow.
     /// - Parameter reason: nil if the attempt succeeded.
     func end(_ step: StepExecution, _ reason: StreamAbandonment?) {
         step.streamsClosed = step.attempt
         if let writer = step.streamWriter.take() { host.streams.end(writer, reason, host) }
+        guard exchange(&step.holdsBlobs, with: false), let actor = host as? LiveActor else { return }
+        host.addToCommit(actor.parts.blobs.release(heldBy: "\(step.ticket)", publishing: reason == nil, host))
     }
 }
 

@@ -8,12 +8,14 @@ import Logging
 
 /// Executes the code of an asynchronous action, and moves its calls to the actor's shard.
 ///
-/// `@unchecked Sendable`: `task` is used only on the shard, and the other properties are constant.
+/// `@unchecked Sendable`: the variables are used only on the shard.
 final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Sendable {
     let idempotencyKey: String
     private let actor: LiveActor
     private let action: RunningAction
     private var task: Task<Void, Never>?
+    /// How often this execution has stored each content, so that equal blobs stay separate.
+    private var blobCounts: [UInt64: Int] = [:]
 
     init(_ action: RunningAction, input: [UInt8], of actor: LiveActor) {
         (self.action, self.actor) = (action, actor)
@@ -98,6 +100,29 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         try await onShard { [actor, action] call in
             actor.whenFree { actor.parts.actions.read(sql, for: action, actor, call.resume) }
         }
+    }
+
+    @concurrent func perform(_ request: BlobRequest, at address: ActorAddress?) async throws -> Payload {
+        try await onShard { [self] (call: OpenOperation<Payload>) in
+            actor.whenFree { [self] in
+                // An upload is aborted after its failure, which may have ended the action.
+                let isAbort = if case .abort = request { true } else { false }
+                guard isAbort || !action.isOver else { return call.lose() }
+                BlobService.perform(identified(request), at: address, for: actor, call)
+            }
+        }
+    }
+
+    /// Binds a write to this request, so that a retry of the request finds the blob.
+    private func identified(_ request: BlobRequest) -> BlobRequest {
+        guard case .write(var write) = request else { return request }
+        write.origin = .trusted
+        if let hash = write.fingerprint.take(), write.isLast, action.identity != nil {
+            blobCounts[hash, default: 0] += 1
+            write.fingerprint = XXH64.hash(
+                Array("\(idempotencyKey) \(blobCounts[hash] ?? 0)".utf8), seed: hash)
+        }
+        return .write(write)
     }
 
     func readStream(_ request: StreamRequest) -> () async throws -> Payload? {

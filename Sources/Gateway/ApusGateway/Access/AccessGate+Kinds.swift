@@ -61,6 +61,8 @@ extension AccessRequest.Operation {
         case .http: self = .httpRequest
         case .connection(let request) where request.command != .list: self = .connect
         case .awaitRun: self = .awaitRun
+        case .blob(let request) where request.definition.scope == .call:
+            self = request.definition.repetition == .readOnly ? .download : .upload
         // The actor rejects an input without a name.
         case .readStream(let input): self = .subscribe(event: input["name"]?.string ?? "")
         case _ where operation.definition.scope == .cancel: self = .cancelRun

@@ -75,12 +75,16 @@ final class GatewayContext: Sendable {
             throw error
         }
         let asked = entry
-        let isImport =
-            if case .database(let use) = request.operation { use.command == .replace } else { false }
+        let progressMember: String? =
+            switch request.operation {
+            case .database(let use) where use.command == .replace: "remaining"
+            case .blob(.write): "offset"
+            default: nil
+            }
         return requests.submit(request) { result in
             // Only the last chunk of an import changes anything. The others would flood the audit log.
-            if isImport, case .success(.output(let progress)) = result,
-                progress.text.contains("\"remaining\"")
+            if let progressMember, case .success(.output(let progress)) = result,
+                progress[progressMember] != nil
             {
                 return reply(result)
             }

@@ -8,7 +8,7 @@ extension WebhookRoute {
     /// - Returns: the response, once the message is durable.
     package func deliver(
         _ raw: RawRequest,
-        submit: (ActorRequest, @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) -> RequestToken
+        submit: ActorRequest.Submit
     ) async throws(ActorError) -> Response {
         func json(_ body: some Sequence<UInt8>) -> Response {
             Response(status: 200, headers: [RawHeader("content-type", "application/json")], body: Array(body))
@@ -27,19 +27,42 @@ extension WebhookRoute {
         // The hash keeps an ID of any length within the limit of a deduplication key.
         let event = AccessToken.digest(of: "\(name)\0\(message.eventID)").hex
         let options = MessageOptions(deduplicationKey: WebhookEventKey.prefix + event.prefix(32))
-        // The actor deduplicates by the key. The identity only lets a cluster resend after a failover.
+        // The actor deduplicates by the key. The identity lets a cluster resend after a failover, and tells
+        // the actor how many blobs precede the message in this session.
+        let session = SessionID(high: .random(in: 1 ... .max), low: .random(in: 1 ... .max))
         var request = ActorRequest(
             target: ActorAddress(kind: kind, key: message.key),
             operation: .send(queue: queue, body: message.body, options: options),
-            identity: .session(
-                SessionID(high: .random(in: 1 ... .max), low: .random(in: 1 ... .max)), sequence: 1,
-                acknowledged: 0))
+            identity: .session(session, sequence: UInt64(message.blobs.count + 1), acknowledged: 0))
         request.context = RequestContext(name: WebhookEventKey.senderPrefix + name)
-        let result = await withUnsafeContinuation { continuation in
-            _ = submit(request) { continuation.resume(returning: $0) }
+        // This deletes the blobs unless the message has published them. Otherwise they would expire.
+        defer {
+            for (blob, _) in message.blobs {
+                _ = submit(ActorRequest(target: request.target, operation: .blob(.abort(id: blob.id)))) { _ in
+                }
+            }
         }
-        guard case .accepted(let id) = try result.get() else { throw .internalError }
+        let origin = BlobWrite.Origin.webhook(
+            holder: session.description, queue: queue, eventKey: options.deduplicationKey ?? "")
+        try await upload(message.blobs, from: origin, before: request, submit)
+        guard case .accepted(let id) = try await request.reply(from: submit) else { throw .internalError }
         return outcome.response ?? json(#"{"id":\#(id)}"#.utf8)
+    }
+
+    /// Uploads the blobs of a message, unless the actor replies that it has accepted the event before.
+    private func upload(
+        _ blobs: [BlobContent], from origin: BlobWrite.Origin, before message: ActorRequest,
+        _ submit: ActorRequest.Submit
+    ) async throws(ActorError) {
+        for (blob, bytes) in blobs {
+            var part = BlobWrite(blob, from: origin)
+            repeat {
+                part.advance(to: Array(bytes[part.end...].prefix(BlobWrite.binaryBytes)))
+                var request = ActorRequest(target: message.target, operation: .blob(.write(part)))
+                request.context = message.context
+                if case .accepted = try await request.reply(from: submit) { return }
+            } while !part.isLast
+        }
     }
 
     /// Returns an error if a client tries to send to a queue that is reserved for this webhook.

@@ -27,6 +27,10 @@ public struct AccessRequest: Hashable, Sendable {
         public static let connect = action("@connect")
         /// Cancels the run with a token that has the `cancel` scope. Match it before `.action`.
         public static let cancelRun = action("@cancel")
+        /// Uploads a blob. Match it before `.action`.
+        public static let upload: Self = action("@upload")
+        /// Downloads a blob. Match it before `.action`.
+        public static let download: Self = action("@download")
 
         /// The name in a JWT's list of operations.
         package var permission: String {

@@ -8,6 +8,7 @@ extension OperationDefinition {
             awaitRun, readStream, delete, ReadPreviousHistory.definition, ReadSavedRun.definition,
             ListFirings.definition, ListQueues.definition, ListMessages.definition, ListStreams.definition,
         ] + Steering.definitions + DatabaseRequest.definitions + ConnectionRequest.definitions
+        + BlobRequest.definitions
 
     package static let getOrCreate: OperationDefinition = .init(
         "start", "PUT", "Create the actor unless it exists", example: "null", scope: .call,
@@ -87,6 +88,7 @@ extension ActorRequest.Operation {
         case .read(let read): type(of: read).definition
         case .steer(let command): command.definition
         case .database(let request): request.definition
+        case .blob(let request): request.definition
         case .connection(let request): request.command.definition
         }
     }
@@ -103,6 +105,7 @@ extension ActorRequest.Operation {
         case .read(let read): Payload(encoding: read)
         case .steer(let command): command.document
         case .database(let request): request.document
+        case .blob(let request): request.document
         case .connection(let request): request.document
         }
     }

@@ -107,9 +107,11 @@ package struct OperationRoute: Sendable {
         selector = parts.count == 3 ? (parts[1], parts[2]) : nil
     }
 
-    /// Returns the path and the body that carry an input. A `GET` request has its input in the URL.
+    package var hasInputInURL: Bool { method == "GET" || method == "DELETE" }
+
+    /// Returns the path and the body that carry an input.
     package func request(with input: Payload) -> (target: String, body: [UInt8]) {
-        guard method == "GET" else { return (target, input == .null ? [] : input.bytes) }
+        guard hasInputInURL else { return (target, input == .null ? [] : input.bytes) }
         var values = (input.members ?? [:]).mapValues { ActorKey.percentEncoded($0.string ?? $0.text) }
         let path = placeholder.map { target.replacing("{\($0)}", with: values.removeValue(forKey: $0) ?? "") }
         let query = values.map { "\($0)=\($1)" }.sorted().joined(separator: "&")

@@ -16,11 +16,13 @@ struct ActorRestore {
     let node: NodeConnection
     let folder: BackupFolder
     let person: String
+    /// The state store from which `image(in:)` has read the actor. It also contains the blobs.
+    var backupFile: ScratchFile?
 
     // MARK: Images
 
     /// Extracts the actor's image from a backup.
-    func image(in point: RestorePoint) async throws -> ActorImage {
+    mutating func image(in point: RestorePoint) async throws -> ActorImage {
         let (name, manifest) = (point.name, point.manifest)
         guard let partition = manifest.origin?.ring.partition(of: address) else {
             throw OperatorFailure.ended("\(name) is damaged")
@@ -32,8 +34,8 @@ struct ActorRestore {
             throw OperatorFailure.ended(
                 "\(address) was unavailable during backup \(name); choose an earlier backup with --at")
         }
-        return try image(
-            in: await point.load(only: partition, into: NSTemporaryDirectory())[partition], of: name)
+        backupFile = try await point.load(only: partition, into: NSTemporaryDirectory())[partition]
+        return try image(in: backupFile, of: name)
     }
 
     private func image(in file: ScratchFile?, of name: String) throws(OperatorFailure) -> ActorImage {
@@ -110,6 +112,7 @@ struct ActorRestore {
             _ = try await node.send(.DELETE, address.requestPath)
         } else {
             for (number, piece) in pieces.enumerated() {
+                if number == pieces.count - 1 { try await restoreBlobs(of: image) }
                 do {
                     _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
                 } catch {
@@ -125,6 +128,23 @@ struct ActorRestore {
         }
         try await replaced.finish()
         return staysParked && image.head != nil
+    }
+
+    /// Uploads the backup's blobs that the actor lacks. Newer blobs stay, because queued messages and the
+    /// image for `--undo` may refer to them.
+    private func restoreBlobs(of image: ActorImage) async throws(OperatorFailure) {
+        guard let backupFile, let head = image.head else { return }
+        do {
+            let blobs = try BackupBlobs(of: head.id, inTables: backupFile.path)
+            for record in blobs.records {
+                var part = BlobWrite(record.reference(in: address), from: .trusted)
+                repeat {
+                    part.advance(to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.textBytes))
+                    let reply = Payload(try await node.perform(.blob(.write(part)), on: address))
+                    if reply["output"].flatMap({ Blob($0) }) != nil { break }
+                } while !part.isLast
+            }
+        } catch { throw error as? OperatorFailure ?? .ended("\(error)") }
     }
 
     private func requireNoLoss(
@@ -145,7 +165,13 @@ struct ActorRestore {
         // Drop pending calls so that the run repeats them. Their replies may already have been consumed, in
         // which case the run would wait forever.
         image.items.removeAll { $0.openCall != nil }
-        let pieces = image.pieces.map { $0.encoded() }
+        var parts = image.pieces
+        if parts.count == 1 {
+            // The blobs are restored between the head, which creates the actor, and the last piece.
+            parts[0].isLast = false
+            parts.append(ActorImage())
+        }
+        let pieces = parts.map { $0.encoded() }
         guard pieces.allSatisfy({ $0.count <= pieceBytesMax }) else {
             throw .ended(
                 "cannot restore the actor: an input, a message or a result exceeds the limit of 3 MB")

@@ -50,7 +50,7 @@ extension ActorsCommand {
             let person = ManagementArguments.person(by)
             try await common.perform { node in
                 let folder = try s3.folder(at: from)
-                let restore = ActorRestore(address: address, node: node, folder: folder, person: person)
+                var restore = ActorRestore(address: address, node: node, folder: folder, person: person)
                 let cluster = if let cluster = backup.cluster { cluster } else { try await restore.cluster() }
                 let point = undo ? nil : try await folder.point(at: time.at, of: cluster, for: address)
                 let name = point?.name

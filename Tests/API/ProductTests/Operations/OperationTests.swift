@@ -9,7 +9,8 @@ struct OperationTests {
     /// The operations whose example needs a connection or a parked actor, and their errors without one.
     private static let rejections: [String: String] = [
         "connect": "unsupported", "disconnect": "unsupported", "signal": "unsupported",
-        "read-image": "not_restorable", "restore": "not_restorable",
+        "read-image": "not_restorable", "restore": "not_restorable", "blob-get": "not_found",
+        "blob-read": "not_found",
     ]
 
     @Test("HTTP and WebSocket agree on results, errors, scopes and duplicates, with and without forwarding")
@@ -54,7 +55,7 @@ struct OperationTests {
         let name = Comment(rawValue: definition.name)
         var outcomes = [try await path.send(example, tokens.denied)]
         #expect(outcomes[0].hasPrefix("error forbidden"), name)
-        for input in Self.invalidInputs(like: example, isInURL: definition.route?.method == "GET") {
+        for input in Self.invalidInputs(like: example, isInURL: definition.route?.hasInputInURL == true) {
             let outcome = try await path.send(input, Deployment.operatorToken)
             #expect(
                 outcome.hasPrefix("error validation_error") || Self.rejections[definition.name] != nil,

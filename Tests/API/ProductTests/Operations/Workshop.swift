@@ -7,6 +7,7 @@ import NIOPosix
 struct Workpiece: DurableActor {
     typealias Input = Int
     static let log: DurableStream<Int> = DurableStream("log")
+    let options: ActorOptions = ActorOptions(uploadBytesMax: 100)
 
     struct State: DurableState { var count: Int = 0 }
     struct SearchAttributes: Declarations { let count = SearchAttribute { $0.count } }

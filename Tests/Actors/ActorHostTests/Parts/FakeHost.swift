@@ -54,7 +54,7 @@ final class FakeHost: TurnHost {
         let pages = StoredPages(MemoryStore(), PartitionID(rawValue: 0))
         parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true, connections: kind.connections)
         instance = kind.makeInstance(
-            key: address.key, database: parts.database.connection, streams: parts.streams,
+            key: address.key, database: parts.database.connection, streams: parts.streams, blobs: parts.blobs,
             connections: parts.connections)
         try instance.restore(state: self.stored.state)
         if stored != nil { try parts.restore(self) }

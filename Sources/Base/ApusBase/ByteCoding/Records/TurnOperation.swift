@@ -42,6 +42,10 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     case connection = 15
     /// The actors of a partition that have connections; identifier: the actor's ID.
     case connectedActor = 16
+    /// The descriptions of an actor's blobs (`BlobRecord`).
+    case blob = 26
+    /// The content of an actor's blobs; identifier: the blob, then the chunk's index.
+    case blobChunk = 27
     /// The values of an actor's search attributes (`AttributeRecord`); one item.
     case attributes = 17
     /// An actor's last use and its exemption from retention, and the partition's policies (`RetentionItem`).

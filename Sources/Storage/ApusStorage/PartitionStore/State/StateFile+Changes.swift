@@ -20,6 +20,7 @@ extension StateFile {
 
     private func deleteActor(_ id: Int64) throws(SQLiteError) {
         try deletePages(from: [], through: PageItems.lastID, of: id)
+        try detachChunks(from: [], through: [0xFF], of: id)
         for sql in ["DELETE FROM item WHERE actor = ?1", "DELETE FROM actor WHERE id = ?1"] {
             let delete = try connection.statement(sql)
             try delete.bind(id, at: 1)
@@ -70,6 +71,10 @@ extension StateFile {
             let delete = try connection.statement(
                 "DELETE FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 AND id <= ?4")
             for range in change.ranges {
+                guard range.space != ItemSpace.blobChunk.rawValue else {
+                    try detachChunks(from: range.from, through: range.through, of: actor)
+                    continue
+                }
                 guard range.space != ItemSpace.page.rawValue else {
                     try deletePages(from: range.from, through: range.through, of: actor)
                     continue
@@ -86,6 +91,10 @@ extension StateFile {
             "INSERT OR REPLACE INTO item(actor, space, id, body) VALUES(?1, ?2, ?3, ?4)")
         let delete = try connection.statement("DELETE FROM item WHERE actor = ?1 AND space = ?2 AND id = ?3")
         for (key, body) in change.items.sorted(by: { $0.key < $1.key }) {
+            guard key.space != ItemSpace.blobChunk.rawValue else {
+                try writeChunk(key.id, body, of: actor)
+                continue
+            }
             guard key.space != ItemSpace.page.rawValue else {
                 try writePage(key.id, body, of: actor)
                 continue

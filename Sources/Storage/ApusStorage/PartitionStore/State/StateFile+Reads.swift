@@ -78,7 +78,8 @@ extension StateFile {
             while items.count < limit, try rows.step() {
                 let id = rows.blob(at: 0)
                 if let through, through.lexicographicallyPrecedes(id) { break }
-                items.append(StoredItem(id: id, body: rows.blob(at: 1)))
+                let body = rows.blob(at: 1)
+                items.append(StoredItem(id: id, body: space == .blobChunk ? try chunk(at: body) ?? [] : body))
             }
             return items
         }
@@ -96,7 +97,8 @@ extension StateFile {
             try row.bind(Int64(space.rawValue), at: 2)
             try row.bind(copying: id, at: 3)
             defer { row.reset() }
-            return try row.step() ? row.blob(at: 0) : nil
+            guard try row.step() else { return nil }
+            return space == .blobChunk ? try chunk(at: row.blob(at: 0)) : row.blob(at: 0)
         }
     }
 

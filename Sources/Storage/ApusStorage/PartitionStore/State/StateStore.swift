@@ -158,6 +158,7 @@ final class StateStore: Sendable {
             if !usage.isIncremental, usage.usedBytes > Self.rebuiltWhileServingBytesMax {
                 _ = try rebuild(file, usage, disk, &contents)
             }
+            if try file.hasDetachedChunks() { return true }
             return try file.detachedDatabase() != nil || usage.isWorthShrinking
         }
     }
@@ -182,6 +183,11 @@ final class StateStore: Sendable {
     private func reclaim(
         _ file: StateFile, _ disk: DiskGauge, _ logBytesMax: Int, _ contents: inout Contents
     ) throws(StoreError) -> Reclamation {
+        if try file.hasDetachedChunks() {
+            try file.deleteDetachedChunks()
+            if file.logBytes > logBytesMax { try file.checkpoint() }
+            return .worked
+        }
         if let database = try file.detachedDatabase() {
             try file.deleteDetachedPages(of: database)
             if file.logBytes > logBytesMax { try file.checkpoint() }

@@ -1,0 +1,222 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import Synchronization
+
+/// The interface of the actor that blob transfers use.
+protocol BlobHost: PartHost {
+    var partition: OwnedPartition { get }
+}
+
+extension LiveActor: BlobHost {}
+
+/// Writes and deletes the blobs of one actor. Only pending blobs and recent descriptions are in memory.
+///
+/// `@unchecked Sendable`: other threads call only `record(of:)`, which reads `shared` under its lock.
+final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
+    private struct Shared {
+        /// The items that the state store may lack. A nil record is a deletion, and the position is nil until
+        /// the change is known to be in the log.
+        var recent: [[UInt8]: (record: BlobRecord?, position: LogPosition?)] = [:]
+        var storage: (any ActorStorage)?
+    }
+
+    /// How long an upload may pause before it is deleted.
+    static let pauseMax: Duration = .hours(1)
+    static let pendingMax: Int = 10_000
+    /// The limit for clients, which is lower so that they cannot block the actor's steps and webhooks.
+    static let clientUploadsMax: Int = 256
+
+    private let shared: Mutex<Shared> = Mutex(Shared())
+    private var pending: [String: BlobRecord] = [:]
+    private var isTrimScheduled: Bool = false
+
+    var wakeTime: Timestamp? {
+        pending.isEmpty
+            ? nil : pending.values.lazy.compactMap(\.expiresAt).min().map(Timestamp.init(rawValue:))
+    }
+    var deadline: Timestamp? { wakeTime }
+
+    func restore(_ host: any PartHost) throws {
+        guard host.admission.version >= .v4 else { return }
+        let (storage, prefix) = (host.storage, BlobRecord.Prefix.pending)
+        shared.withLock { $0.storage = storage }
+        for item in try storage.items(from: prefix.itemID(""), through: prefix.lastID, in: .blob) {
+            let record = try BlobRecord.decode(item.body)
+            if record.expiresAt == nil {
+                host.addToCommit(delete(record, host))
+            } else {
+                pending[record.id] = record
+            }
+        }
+    }
+
+    func timerFired(at time: Timestamp, _ host: any PartHost) {
+        guard let wakeTime, wakeTime <= time else { return }
+        host.record(pendingRecords { $0.expiresAt ?? .max <= time.rawValue }.flatMap { delete($0, host) }) {}
+    }
+
+    func stop(with error: ActorError, _ host: any PartHost) { if error.is(.actorDestroyed) { pending = [:] } }
+
+    // MARK: Lookups
+
+    func record(of id: String) throws -> BlobRecord? { try item(.published, id) ?? item(.pending, id) }
+
+    private func item(_ prefix: BlobRecord.Prefix, _ suffix: String) throws -> BlobRecord? {
+        let id = prefix.itemID(suffix)
+        let (change, storage) = shared.withLock { ($0.recent[id], $0.storage) }
+        if let change { return change.record }
+        return try storage?.item(id, in: .blob).map { try BlobRecord.decode($0) }
+    }
+
+    /// Whether the state store may lack a change of the blob, or of any blob if `id` is nil.
+    func hasUnappliedChange(of id: String?, _ host: any BlobHost) -> Bool {
+        scheduleTrim(host)
+        return shared.withLock { shared in
+            guard let id else { return !shared.recent.isEmpty }
+            return [BlobRecord.Prefix.published, .pending].contains { shared.recent[$0.itemID(id)] != nil }
+        }
+    }
+
+    private func pendingRecords(where isIncluded: (BlobRecord) -> Bool) -> [BlobRecord] {
+        pending.values.filter(isIncluded).sorted { $0.id < $1.id }
+    }
+
+    // MARK: Turns
+
+    func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
+        effects.blobs.reduce(0) { total, change in
+            guard case .store(let content) = change else { return total + 256 }
+            return total + 2_048 + content.bytes.count + content.bytes.count / 1_024
+        }
+    }
+
+    func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
+        if !effects.blobs.isEmpty, host.admission.version < .v4 { throw .blobsNeedUpgrade }
+    }
+
+    func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
+        for change in effects.blobs {
+            switch change {
+            case .store(let (blob, bytes)):
+                var record = BlobRecord(id: blob.id, name: blob.name, contentType: blob.contentType)
+                turn.operations += record.append(bytes[...])
+                turn.operations += publish(record, host)
+            case .delete(let record): turn.operations += delete(record, host)
+            }
+        }
+    }
+
+    // MARK: Uploads
+
+    /// Applies a validated part of an upload, and returns the reply and the operations to record.
+    func write(_ write: BlobWrite, _ host: any PartHost) throws -> (Payload, [TurnOperation]) {
+        let known = try pending[write.id] ?? item(.published, write.id)
+        if let known, known.stage != .uploading { return (reply(known, host), []) }
+        if write.isLast, let earlier = try write.fingerprint.flatMap({ try item(.fingerprint, "\($0)") }) {
+            return (reply(earlier, host), known.map { delete($0, host) } ?? [])
+        }
+        var record = try known ?? begin(write, host)
+        guard write.offset <= record.size, record.size <= write.size ?? .max else {
+            throw ActorError.lostUpload
+        }
+        var operations = record.append(write.bytes.dropFirst(record.size - write.offset))
+        if record.expiresAt != nil { record.expiresAt = (host.now + Self.pauseMax).rawValue }
+        if write.isLast { (record.stage, record.fingerprint) = (.held, write.fingerprint) }
+        if write.isLast, record.holder == nil {
+            operations += publish(record, host)
+        } else {
+            pending[record.id] = record
+            operations += set(record.itemIDs, to: record, host)
+        }
+        return (reply(record, host), operations)
+    }
+
+    private func begin(_ write: BlobWrite, _ host: any PartHost) throws(ActorError) -> BlobRecord {
+        let isClientFull =
+            write.origin == .client && !write.isLast
+            && pending.values.count { $0.holder == nil } >= Self.clientUploadsMax
+        guard pending.count < Self.pendingMax, !isClientFull else {
+            let limit = isClientFull ? Self.clientUploadsMax : Self.pendingMax
+            throw ActorError(.tooManyUploads, "\(host.address) already has \(limit) unfinished uploads")
+        }
+        let blob = BlobRecord(id: write.id, name: write.name, contentType: write.contentType ?? "")
+            .reference(in: host.address)
+        var record = BlobRecord(id: blob.id, name: blob.name, contentType: blob.contentType)
+        record.expiresAt = host.now.rawValue
+        if case .attempt(let holder) = write.origin { (record.holder, record.expiresAt) = (holder, nil) }
+        if case .webhook(let holder, _, _) = write.origin { record.holder = holder }
+        return record
+    }
+
+    private func reply(_ record: BlobRecord, _ host: any PartHost) -> Payload {
+        record.stage == .uploading
+            ? .object(["offset": record.size]) : Payload(encoding: record.reference(in: host.address))
+    }
+
+    /// Returns the holder of the blobs that belong to a webhook's message, or nil if it has none.
+    /// - Throws: If blobs are missing, because the actor was destroyed during the delivery.
+    func holder(of message: ActorRequest) throws(ActorError) -> String? {
+        guard case .send(_, _, let options) = message.operation,
+            options.deduplicationKey?.hasPrefix(WebhookEventKey.prefix) == true,
+            message.context?.name?.hasPrefix(WebhookEventKey.senderPrefix) == true,
+            case .session(let session, let sequence, _)? = message.identity, sequence > 1
+        else { return nil }
+        let holder = session.description
+        let count = pending.values.count { $0.holder == holder && $0.stage == .held }
+        guard count == sequence - 1 else { throw .lostUpload }
+        return holder
+    }
+
+    /// Publishes or deletes the blobs of an attempt or a delivery, in the record that stores its outcome.
+    func release(heldBy holder: String, publishing: Bool, _ host: any PartHost) -> [TurnOperation] {
+        pendingRecords { $0.holder == holder }.flatMap {
+            publishing && $0.stage == .held ? publish($0, host) : delete($0, host)
+        }
+    }
+
+    // MARK: Items
+
+    private func publish(_ record: BlobRecord, _ host: any PartHost) -> [TurnOperation] {
+        let removal = set(pending.removeValue(forKey: record.id)?.itemIDs ?? [], to: nil, host)
+        var record = record
+        (record.stage, record.holder, record.expiresAt) = (.published, nil, nil)
+        return removal + set(record.itemIDs, to: record, host)
+    }
+
+    func delete(_ record: BlobRecord, _ host: any PartHost) -> [TurnOperation] {
+        pending[record.id] = nil
+        return set(record.itemIDs, to: nil, host)
+            + [.deleteRange(.blobChunk, from: record.chunkID(at: 0), through: record.chunkID(at: .max))]
+    }
+
+    private func set(_ ids: [[UInt8]], to record: BlobRecord?, _ host: any PartHost) -> [TurnOperation] {
+        shared.withLock { for id in ids { $0.recent[id] = (record, nil) } }
+        if let host = host as? any BlobHost { scheduleTrim(host) }
+        return ids.map { id in record.map { .put(.blob, id: id, $0.encoded()) } ?? .delete(.blob, id: id) }
+    }
+
+    /// Forgets the changes that the state store has. This runs between turns, when every change is either in
+    /// the log or among the pending operations.
+    private func scheduleTrim(_ host: any BlobHost) {
+        guard !isTrimScheduled else { return }
+        isTrimScheduled = true
+        host.inNextRound { [self] in
+            isTrimScheduled = false
+            guard host.id != .partition, host.pendingByteCount == 0 else { return }
+            let (storage, end) = (host.storage, host.partition.position)
+            let applied = host.partition.shard.store.appliedPosition(of: host.partition.id)
+            shared.withLock { shared in
+                shared.storage = storage
+                shared.recent = shared.recent.compactMapValues { record, position in
+                    (position ?? end) > applied ? (record, position ?? end) : nil
+                }
+            }
+        }
+    }
+}
+
+extension ActorError {
+    static let blobsNeedUpgrade: ActorError = .upgradePending("storing a blob", needs: .v4)
+}

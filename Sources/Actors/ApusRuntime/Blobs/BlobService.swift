@@ -1,0 +1,179 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+import ApusStorage
+import Logging
+
+/// Performs the blob requests of clients and of an actor's own code. Reads use only the state store.
+struct BlobService {
+    typealias Completion = (Result<Payload, ActorError>) -> Void
+
+    /// Above this many unapplied bytes on the node, a write waits for the state store, to bound memory use.
+    private static let backlogBytesMax: Int = 4 << 20
+
+    let partition: OwnedPartition
+
+    private var shard: Shard { partition.shard }
+
+    // MARK: Entry points
+
+    /// Serves a read, or validates a change so that an invalid one does not create the actor.
+    /// - Returns: false if the actor must perform the request.
+    func serve(_ use: BlobRequest, _ request: ShardRequest) throws -> Bool {
+        let address = request.request.target
+        let options = try shard.kind(address).options
+        func existingID() throws -> ActorID? {
+            try partition.actors[address]?.id
+                ?? shard.store.actor(at: address, in: partition.id).flatMap { $0.isTombstone ? nil : $0.id }
+        }
+        if case .write(let write) = use {
+            try write.validate(uploadBytesMax: options.uploadBytesMax)
+            if write.offset > 0, try existingID() == nil { throw ActorError.lostUpload }
+        }
+        guard use.definition.repetition == .readOnly else { return false }
+        guard let id = try existingID() else { throw use.readID.map(ActorError.noBlob) ?? .notFound(address) }
+        read(use, of: id, at: address) {
+            shard.replyToRead(request, with: $0.map(ActorReply.output), at: .zero)
+        }
+        return true
+    }
+
+    /// Performs a change that a client or a webhook requests.
+    static func perform(_ use: BlobRequest, _ request: ShardRequest, _ actor: LiveActor) {
+        if case .write(let write) = use, case .webhook(_, let queue, let key) = write.origin,
+            actor.parts.deduplication.isKnown(messageKey: key, in: queue)
+        {
+            return request.reply(.success(.accepted(0)))
+        }
+        Self(partition: actor.partition).change(use, actor) { request.reply($0.map(ActorReply.output)) }
+    }
+
+    /// Performs a request of a step or an action. Requests to its own actor bypass the routing, so that they
+    /// continue during a handover and never create a destroyed actor again.
+    static func perform(
+        _ use: BlobRequest, at address: ActorAddress?, for actor: LiveActor, _ call: OpenOperation<Payload>
+    ) {
+        guard actor.lifecycle.isActive else { return call.lose() }
+        if let address, address != actor.address {
+            return actor.shard.ask(ActorRequest(target: address, operation: .blob(use))) { result in
+                actor.executor.perform { call.resume(Result { try result.get().blobOutput }) }
+            }
+        }
+        do throws(ActorError) {
+            if case .write(let write) = use {
+                guard actor.admission.version >= .v4 else { throw .blobsNeedUpgrade }
+                // Accepted work may use the disk reserve, but one blob could exhaust it.
+                if actor.shard.store.isLowOnDisk(actor.partition.id) { throw .lowOnDisk }
+                try write.validate(uploadBytesMax: 0)
+            }
+        } catch { return call.resume(.failure(error)) }
+        let service = Self(partition: actor.partition)
+        let done: Completion = { call.resume($0.mapError { $0 }) }
+        guard use.definition.repetition == .readOnly else { return service.change(use, actor, done) }
+        service.read(use, of: actor.id, at: actor.address, done)
+    }
+
+    // MARK: Changes
+
+    private func change(_ use: BlobRequest, _ actor: LiveActor, _ done: @escaping Completion) {
+        let part = actor.parts.blobs
+        var operations: [TurnOperation] = []
+        let result = attempt(at: actor.address) {
+            var reply = Payload("{}")
+            switch use {
+            case .write(let write): (reply, operations) = try part.write(write, actor)
+            case .abort(let id), .delete(let id):
+                if let record = try part.record(of: id), record.stage != .published || use == .delete(id: id)
+                {
+                    operations = part.delete(record, actor)
+                }
+            case .get, .read, .list: break
+            }
+            return reply
+        }
+        actor.record(operations) {
+            guard shard.store.backlogBytes > Self.backlogBytesMax else { return done(result) }
+            let applied = shard.store.appliedPosition(of: partition.id)
+            // Any progress suffices, so that the next part is committed while this one is applied.
+            let next = min(partition.committed, LogPosition(rawValue: applied.rawValue + 1))
+            let isFarBehind = shard.store.backlogBytes > 2 * Self.backlogBytesMax
+            partition.whenApplied(isFarBehind ? partition.committed : next) { done(result) }
+        }
+        actor.deadlinesChanged()
+    }
+
+    // MARK: Reads
+
+    private func read(
+        _ use: BlobRequest, of id: ActorID, at address: ActorAddress, _ done: @escaping Completion
+    ) {
+        let finish = { done(attempt(at: address) { try storedReply(to: use, of: id, at: address) }) }
+        guard let actor = partition.actors[address],
+            actor.parts.blobs.hasUnappliedChange(of: use.readID, actor)
+        else { return finish() }
+        let position = actor.lastPosition
+        shard.whenCommitted(partition, .call { partition.whenApplied(position, finish) })
+    }
+
+    private func storedReply(
+        to use: BlobRequest, of actor: ActorID, at address: ActorAddress
+    ) throws -> Payload {
+        func item(_ id: [UInt8], _ space: ItemSpace) throws -> [UInt8]? {
+            try shard.store.item(id, of: actor, in: partition.id, space: space)
+        }
+        if case .list(let after) = use { return try list(after: after, of: actor, at: address) }
+        let id = use.readID ?? ""
+        // A blob moves from the pending items to the published ones, possibly between these two reads.
+        let stored =
+            try item(BlobRecord.Prefix.pending.itemID(id), .blob)
+            ?? item(BlobRecord.Prefix.published.itemID(id), .blob)
+        guard let record = try stored.map({ try BlobRecord.decode($0) }), record.stage != .uploading else {
+            throw ActorError.noBlob(id)
+        }
+        guard case .read(_, let offset, let isBinary) = use else {
+            return Payload(encoding: record.reference(in: address))
+        }
+        guard offset < record.size else { return isBinary ? Payload([]) : Payload(base64: []) }
+        guard var bytes = try item(record.chunkID(at: offset), .blobChunk) else {
+            throw ActorError.noBlob(id)
+        }
+        bytes.removeFirst(min(bytes.count, offset % BlobRecord.chunkBytes))
+        return isBinary ? Payload(bytes) : Payload(base64: bytes)
+    }
+
+    /// Reads one page. Identifiers are random, so reading by their first two digits bounds each query.
+    private func list(after: String, of actor: ActorID, at address: ActorAddress) throws -> Payload {
+        let start = BlobRecord.Prefix.published.itemID(after) + [0]
+        var blobs: [Blob] = []
+        for number in 0x100...0x1FF where blobs.count <= 1_000 {
+            let first = BlobRecord.Prefix.published.itemID(String(String(number, radix: 16).dropFirst()))
+            blobs += try shard.store.items(
+                from: first.lexicographicallyPrecedes(start) ? start : first, through: first + [0xFF],
+                of: actor, in: partition.id, space: .blob
+            ).map { try BlobRecord.decode($0.body).reference(in: address) }
+        }
+        let page = blobs.prefix(1_000).prefix(encodedWithin: 512 << 10)
+        return .object(["blobs": page, "more": page.count < blobs.count])
+    }
+
+    private func attempt(
+        at address: ActorAddress, _ body: () throws -> Payload
+    ) -> Result<Payload, ActorError> {
+        do { return .success(try body()) } catch {
+            if let error = error as? ActorError { return .failure(error) }
+            shard.logger.error("cannot read the blobs of \(address): \(error)")
+            return .failure(.hostFailure(error))
+        }
+    }
+}
+
+extension BlobRequest {
+    /// The blob that the request reads.
+    fileprivate var readID: String? {
+        switch self {
+        case .get(let id), .read(let id, _, _): id
+        default: nil
+        }
+    }
+}

@@ -1,0 +1,104 @@
+/// The stored description of a blob, in the item space `.blob`. Its content is in the space `.blobChunk`.
+///
+/// Published and pending blobs have different identifier prefixes, so that an activation reads only the
+/// pending ones.
+package struct BlobRecord: Hashable, Sendable {
+    package enum Stage: UInt8, Sendable {
+        /// Part of the content is missing.
+        case uploading
+        /// The content is complete, and waits for the step result or the message that refers to it.
+        case held
+        case published
+    }
+
+    /// The first byte of an item's identifier.
+    package enum Prefix: UInt8, Sendable {
+        case published, pending
+        /// A copy of a published record, under its fingerprint.
+        case fingerprint
+
+        package func itemID(_ suffix: String) -> [UInt8] { [rawValue] + suffix.utf8 }
+        package var lastID: [UInt8] { [rawValue, 0xFF] }
+    }
+
+    /// The size of every chunk except the last.
+    package static let chunkBytes: Int = 256 << 10
+
+    package var id: String
+    package var name: String?
+    package var contentType: String
+    package var size: Int = 0
+    package var stage: Stage = .uploading
+    /// The step attempt or webhook delivery that decides whether the blob is published.
+    package var holder: String?
+    /// When a pending blob is deleted. If this is nil, the actor's next activation deletes it.
+    package var expiresAt: UInt64?
+    /// Identifies the request and the content, so that a retry finds this blob.
+    package var fingerprint: UInt64?
+
+    package init(id: String, name: String?, contentType: String) {
+        (self.id, self.name, self.contentType) = (id, name, contentType)
+    }
+
+    package func reference(in address: ActorAddress) -> Blob {
+        Blob(
+            id: id, kind: address.kind.name, key: address.key.parts, size: size, name: name,
+            contentType: contentType)
+    }
+
+    /// The identifiers of the items that store this record.
+    package var itemIDs: [[UInt8]] {
+        guard stage == .published else { return [Prefix.pending.itemID(id)] }
+        return [Prefix.published.itemID(id)]
+            + (fingerprint.map { [Prefix.fingerprint.itemID("\($0)")] } ?? [])
+    }
+
+    /// The identifier of the chunk that contains a byte.
+    package func chunkID(at offset: Int) -> [UInt8] {
+        Array(id.utf8) + TurnOperation.itemID(UInt64(offset / Self.chunkBytes))
+    }
+
+    /// Extends the content, whose size must be a multiple of `chunkBytes`, and returns the new chunks.
+    package mutating func append(_ bytes: ArraySlice<UInt8>) -> [TurnOperation] {
+        let chunks = stride(from: 0, to: bytes.count, by: Self.chunkBytes).map { start -> TurnOperation in
+            .put(
+                .blobChunk, id: chunkID(at: size + start),
+                Array(bytes.dropFirst(start).prefix(Self.chunkBytes)))
+        }
+        size += bytes.count
+        return chunks
+    }
+
+    package func encoded() -> [UInt8] {
+        var writer = ByteWriter()
+        writer.byte(1)
+        writer.string(id)
+        writer.optional(name) { $0.string($1) }
+        writer.string(contentType)
+        writer.varint(size)
+        writer.byte(stage.rawValue)
+        writer.optional(holder) { $0.string($1) }
+        for number in [expiresAt, fingerprint] { writer.optional(number) { $0.varint($1) } }
+        return writer.bytes
+    }
+
+    package static func decode(_ bytes: [UInt8]) throws(WireError) -> BlobRecord {
+        var reader = ByteReader(bytes)
+        let version = try reader.byte()
+        guard version == 1 else { throw .version(what: "blob record", found: UInt64(version), newest: 1) }
+        var record = BlobRecord(
+            id: try reader.string(), name: try reader.bool() ? try reader.string() : nil,
+            contentType: try reader.string())
+        record.size = try reader.count("the bytes of a blob", limit: Blob.bytesMax)
+        let number = try reader.byte()
+        guard let stage = Stage(rawValue: number) else {
+            throw .unknown(what: "blob stage", value: UInt64(number))
+        }
+        record.stage = stage
+        record.holder = try reader.bool() ? try reader.string() : nil
+        record.expiresAt = try reader.bool() ? try reader.varint() : nil
+        record.fingerprint = try reader.bool() ? try reader.varint() : nil
+        try reader.finish()
+        return record
+    }
+}

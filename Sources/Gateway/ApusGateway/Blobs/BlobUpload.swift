@@ -1,0 +1,118 @@
+import ApusBase
+import ApusProtocol
+import NIOCore
+import NIOHTTP1
+
+/// Passes a request body to an actor as a blob while the body arrives. Used on the connection's event loop.
+///
+/// One part is in flight at a time. The connection stops reading when the next part is also complete.
+final class BlobUpload {
+    private let address: ActorAddress
+    private var part: BlobWrite
+    private var context: RequestContext?
+    private var isBusy: Bool = false
+    private var isPaused: Bool = false
+    /// Deletes the incomplete blob. It is nil before the first part and after the last.
+    private var abort: (@Sendable () -> Void)?
+
+    init(to address: ActorAddress, name: String?, _ headers: HTTPHeaders) throws(HTTPRoute.Refusal) {
+        var type = headers.first(name: "content-type")
+        if type?.lowercased().hasPrefix("multipart/form-data") == true {
+            throw .init(
+                error: .badRequest(
+                    "the body is multipart form data (curl -F); send the file itself as the body (curl -T)"))
+        }
+        // curl declares every body as a form unless it is given another type.
+        if type == "application/x-www-form-urlencoded" { type = nil }
+        self.address = address
+        part = BlobWrite(id: Blob.randomID(), name: name, contentType: type, from: .client)
+    }
+
+    // However the request ends, its exchange and the part in flight release the upload.
+    deinit { abort?() }
+
+    /// Sends the next part if it is complete. Called when more of the body has arrived, and at its end.
+    func proceed(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
+        let hasFullPart = exchange.body.readableBytes > BlobWrite.binaryBytes
+        guard !isBusy else { return setPaused(hasFullPart, handler) }
+        setPaused(false, handler)
+        guard handler.current === exchange, hasFullPart || handler.isAnswering(exchange) else { return }
+        isBusy = true
+        guard let context else { return authorize(exchange, handler) }
+        let count = min(exchange.body.readableBytes, BlobWrite.binaryBytes)
+        part.advance(to: exchange.body.readBytes(length: count) ?? [], isLast: !hasFullPart)
+        exchange.body.discardReadBytes()
+        abort = { [service = handler.gateway.service, address, id = part.id] in
+            service.submit(ActorRequest(target: address, operation: .blob(.abort(id: id)))) { _ in }
+        }
+        var request = ActorRequest(target: address, operation: .blob(.write(part)))
+        request.context = context
+        let reply = handler.inbox.replyCallback(for: handler) { [self] result in
+            switch result {
+            case .failure(let error): finish(HTTPAnswer(error), exchange, handler)
+            case .success(let reply) where part.isLast:
+                abort = nil
+                var answer = HTTPAnswer(status: .created, body: reply.blobOutput.bytes)
+                answer.headers = [("location", Blob(reply.blobOutput)?.path ?? "")]
+                finish(answer, exchange, handler)
+            case .success:
+                isBusy = false
+                proceed(exchange, handler)
+            }
+        }
+        _ = handler.gateway.requests.submit(request, reply: reply)
+    }
+
+    private func authorize(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
+        handler.admit(.upload, at: address, exchange) { [self] result in
+            do throws(ActorError) {
+                let caller = try result.get()
+                if case .key(let key)? = try exchange.identity {
+                    let identity: String? = caller.identity
+                    part.fingerprint = XXH64.hash(Array("\(identity ?? "")\0\(key)".utf8))
+                }
+                context = RequestContext(name: caller.name, scopes: caller.scopes, trace: exchange.trace)
+                context?.claims = caller.claims
+                (part.size, isBusy) = (exchange.declaredBytes, false)
+                proceed(exchange, handler)
+            } catch { finish(HTTPAnswer(error), exchange, handler) }
+        }
+    }
+
+    private func finish(_ answer: HTTPAnswer, _ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
+        setPaused(false, handler)
+        if handler.current === exchange { handler.answer(answer, closing: !handler.isAnswering(exchange)) }
+    }
+
+    private func setPaused(_ pauses: Bool, _ handler: HTTPConnectionHandler) {
+        guard pauses != isPaused else { return }
+        isPaused = pauses
+        try? handler.context?.channel.syncOptions?.setOption(.autoRead, value: !pauses)
+    }
+}
+
+extension HTTPConnectionHandler {
+    /// Runs all access checks once for a transfer, which consists of many requests to the actor.
+    func admit(
+        _ operation: AccessRequest.Operation, at address: ActorAddress, _ exchange: HTTPExchange,
+        then: @escaping (Result<Caller, ActorError>) -> Void
+    ) {
+        let (access, credentials) = (gateway.access, exchange.credentials)
+        let admit = { (verdict: KindDecision) in
+            then(
+                Result { () throws(ActorError) in
+                    try access.admit(
+                        credentials, for: .call, at: address, operation: operation, verdict: verdict)
+                })
+        }
+        let authorize = { [self] (_: KindDecision) in
+            let reply = inbox.authCallback(for: self, admit)
+            if !access.authorizeKind(of: address, about: operation, credentials, reply: reply) {
+                admit(.notEvaluated)
+            }
+        }
+        if !access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, authorize)) {
+            authorize(.notEvaluated)
+        }
+    }
+}
