@@ -166,23 +166,22 @@ extension ActionContext {
     /// Calls an action or a query of another actor. Creates that actor if necessary.
     ///
     /// The call is not recorded and repeats if this action restarts. For exactly-once delivery, use
-    /// `Turn.send` or `Workflow.call`.
+    /// `Turn.call` or `Workflow.call`.
     ///
     /// ```swift
     /// let total = try await context.call(\Shop.counter, "a") { $0.increment(4) }
     /// ```
     @discardableResult
     public func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
-        _ kind: KeyPath<R, Other>, _ key: String..., action: (ActionsOf<Other>) -> ActionCall<Output>
+        _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
+        action: (ActionsOf<Other>) -> ActionCall<Output>
     ) async throws -> Output {
-        let call = action(ActionsOf())
-        let outgoing = try OutgoingCall(call, of: ActorAddress.of(kind, key))
-        return try PayloadCoding.decode(Output.self, from: try await driver.call(outgoing, within: nil) ?? [])
+        try await call(action(ActionsOf()), at: ActorAddress.of(kind, key))
     }
 
     /// Calls another actor, and returns `nil` after the timeout. The action can still execute in that case.
     public func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
-        _ kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration,
+        _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration,
         action: (ActionsOf<Other>) -> ActionCall<Output>
     ) async throws -> Output? {
         let outgoing = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))

@@ -12,6 +12,7 @@
 @_exported import enum ApusActorCore.StreamPosition
 @_exported import struct ApusBase.ActorKey
 @_exported import struct ApusBase.Blob
+@_exported import protocol ApusBase.ActorKeyConvertible
 @_exported import struct ApusBase.DatabaseError
 @_exported import struct ApusBase.SQL
 @_exported import protocol ApusBase.SQLPerformer

@@ -60,11 +60,11 @@ private enum RegistryTables {
 extension ActorAddress {
     /// Returns the address of an actor. Throws if the kind is not registered or the key is invalid.
     package static func of<R: Registry, Definition: DurableActor>(
-        _ kind: KeyPath<R, Definition>, _ key: [String]
+        _ kind: KeyPath<R, Definition>, _ key: [any ActorKeyConvertible]
     ) throws(ActorError) -> ActorAddress {
         let name = try RegistryTable<R>.shared.name(of: kind)
         do {
-            return ActorAddress(kind: try ActorKind(name), key: try ActorKey(key))
+            return ActorAddress(kind: try ActorKind(name), key: try ActorKey(key.flatMap { $0.keyParts }))
         } catch { throw .badRequest("\(error)") }
     }
 }

@@ -119,7 +119,8 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     ///   - deduplicationKey: The message is ignored if the queue received this key in the last 24 hours.
     public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>, of kind: KeyPath<R, Other>,
-        _ key: String..., delay: Duration = .zero, priority: UInt8 = 0, deduplicationKey: String? = nil
+        _ key: any ActorKeyConvertible..., delay: Duration = .zero, priority: UInt8 = 0,
+        deduplicationKey: String? = nil
     ) {
         send(
             body, queue, kind, key, delay,
@@ -140,7 +141,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
 
     private mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ body: Body, _ queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>, _ kind: KeyPath<R, Other>,
-        _ key: [String], _ delay: Duration, _ options: MessageOptions
+        _ key: [any ActorKeyConvertible], _ delay: Duration, _ options: MessageOptions
     ) {
         do {
             effects.posts.append(

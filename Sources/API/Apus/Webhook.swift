@@ -127,6 +127,14 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
     }
 }
 
+extension WebhookMessage {
+    /// Creates a message for the actor that a key value identifies.
+    @_disfavoredOverload
+    public init(_ body: Body, key: some ActorKeyConvertible, eventID: String) {
+        self.init(body, key: key.keyParts, eventID: eventID)
+    }
+}
+
 /// The way in which a provider signs its webhook requests.
 ///
 /// A request is valid if it matches any of the secrets, so you can rotate them. Empty secrets never match.

@@ -22,7 +22,8 @@ extension Workflow {
     ///   - deduplicationKey: The message is ignored if the queue received this key in the last 24 hours.
     public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
-        of kind: KeyPath<R, Other>, _ key: String..., delay: Duration = .zero, priority: UInt8 = 0,
+        of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., delay: Duration = .zero,
+        priority: UInt8 = 0,
         deduplicationKey: String? = nil
     ) async throws {
         let post = try OutgoingPost(
@@ -41,7 +42,8 @@ extension Workflow {
     ///   The error is recorded like a result.
     public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
-        of kind: KeyPath<R, Other>, _ key: String..., delay: Duration = .zero, priority: UInt8 = 0,
+        of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., delay: Duration = .zero,
+        priority: UInt8 = 0,
         deduplicationKey: String? = nil
     ) async throws -> Reply {
         let call = try OutgoingCall(
@@ -57,7 +59,8 @@ extension Workflow {
     /// timeout. The message stays queued in that case.
     public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
-        of kind: KeyPath<R, Other>, _ key: String..., delay: Duration = .zero, priority: UInt8 = 0,
+        of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., delay: Duration = .zero,
+        priority: UInt8 = 0,
         deduplicationKey: String? = nil, within timeout: Duration
     ) async throws -> Reply? {
         let call = try OutgoingCall(
@@ -76,7 +79,7 @@ extension Workflow {
     /// - Throws: The `ActorError` that the other actor returns, which is recorded like a result.
     @discardableResult
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
-        _ name: String, _ kind: KeyPath<R, Other>, _ key: String...,
+        _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
         action: (ActionsOf<Other>) -> ActionCall<Output>
     ) async throws -> Output {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
@@ -89,7 +92,8 @@ extension Workflow {
 
     /// Calls another actor, and returns `nil` after the timeout. The action can still execute in that case.
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
-        _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration,
+        _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
+        within timeout: Duration,
         action: (ActionsOf<Other>) -> ActionCall<Output>
     ) async throws -> Output? {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))

@@ -22,7 +22,8 @@ extension Workflow {
     /// let receipt = try await workflow.awaitRun("shipped", \Shop.shipment, "order-1")
     /// ```
     public mutating func start<R: Registry, Other: DurableActor>(
-        _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., input: Other.Input? = nil,
+        _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
+        input: Other.Input? = nil,
         endOfParent: EndOfParent = .isIgnored
     ) async throws {
         let target = try ActorAddress.of(kind, key)
@@ -35,7 +36,7 @@ extension Workflow {
     /// - Throws: The `ActorError` `run_failed` or `run_cancelled`, which is recorded like a result.
     @discardableResult
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
-        _ name: String, _ kind: KeyPath<R, Other>, _ key: String...
+        _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) async throws -> Other.RunOutput where Other.RunOutput: Codable & Sendable {
         guard let output = try await end(name, of: try ActorAddress.of(kind, key), within: nil) else {
             // Only a call with a timeout can end without a response.
@@ -46,14 +47,14 @@ extension Workflow {
 
     /// Waits for the run of another actor that has no result.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
-        _ name: String, _ kind: KeyPath<R, Other>, _ key: String...
+        _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) async throws where Other.RunOutput == Void {
         _ = try await end(name, of: try ActorAddress.of(kind, key), within: nil)
     }
 
     /// Waits for the run of another actor, and returns its result or `nil` after the timeout.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
-        _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration
+        _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration
     ) async throws -> Other.RunOutput? where Other.RunOutput: Codable & Sendable {
         try await end(name, of: try ActorAddress.of(kind, key), within: timeout)
             .map { try record(of: name).read(Other.RunOutput.self, from: $0) }
@@ -61,7 +62,7 @@ extension Workflow {
 
     /// Waits for the run of another actor, and returns whether it ended before the timeout.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
-        _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., within timeout: Duration
+        _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration
     ) async throws -> Bool where Other.RunOutput == Void {
         try await end(name, of: try ActorAddress.of(kind, key), within: timeout) != nil
     }
@@ -88,7 +89,7 @@ extension Workflow {
 
     /// Cancels the run of another actor. With `rollback`, its steps are compensated first.
     public mutating func cancelRun<R: Registry, Other: DurableActor>(
-        _ name: String, _ kind: KeyPath<R, Other>, _ key: String..., rollback: Bool = false
+        _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., rollback: Bool = false
     ) async throws {
         let steering = Steering(.cancel(rollback: rollback), by: driver.address.description)
         let target = try ActorAddress.of(kind, key)

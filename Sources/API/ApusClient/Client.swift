@@ -78,6 +78,12 @@ public struct KindReference<Definition: DurableActor>: Sendable {
         ActorReference(kind, ActorKey(unchecked: key), connection)
     }
 
+    /// Returns a reference to the actor whose key consists of the parts of these values.
+    @_disfavoredOverload
+    public func callAsFunction(_ key: any ActorKeyConvertible...) -> ActorReference<Definition> {
+        ActorReference(kind, ActorKey(joining: key), connection)
+    }
+
     var kind: Result<ActorKind, ActorError> {
         name.flatMap { name in
             do { return .success(try ActorKind(name)) } catch { return .failure(.badRequest("\(error)")) }
