@@ -80,16 +80,24 @@ package struct OutgoingCall: Sendable {
     }
 }
 
-/// A message for another actor's queue.
+/// A message for another actor's queue, or a call whose result is discarded.
 package struct OutgoingPost: Sendable {
     package var target: ActorAddress
+    /// The name of the queue, or of the action if `isCall` is true.
     package var queue: String
+    package var isCall: Bool = false
     package var body: [UInt8]
     package var delay: Duration
     /// The delivery options. Their delay is ignored in favor of the more precise `delay` property.
     package var options: MessageOptions
     /// The trace context of the sending turn.
     package var trace: TraceContext?
+
+    init(oneWay call: OutgoingCall) {
+        (target, queue, body) = (call.target, call.action, call.input)
+        (delay, options) = (.zero, MessageOptions())
+        isCall = true
+    }
 
     init<Queues: Declarations, Body, Reply>(
         _ body: Body, to queue: KeyPath<Queues, QueueOf<Body, Reply>>, of target: ActorAddress,

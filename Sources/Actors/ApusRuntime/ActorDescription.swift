@@ -57,8 +57,9 @@ extension ActorDocument {
             if case .failure(let error)? = try? ReplyRecord.decode(message.error) {
                 reason = "\(error.group).\(error.code): \(error.message)"
             }
+            let (noun, name) = UndeliveredMessage.destination(message.queue)
             return [
-                "at": message.time.instant, "to": message.target.description, "queue": message.queue,
+                "at": message.time.instant, "to": message.target.description, noun: name,
                 "body": JSONValue.encoded(message.body), "error": reason,
             ]
         }

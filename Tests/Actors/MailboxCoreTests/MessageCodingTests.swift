@@ -45,8 +45,8 @@ struct MessageCodingTests {
             }
             #expect(throws: WireError.self) { try ActorMessage.decode(whole + [0]) }
         }
-        #expect(throws: WireError.version(what: "actor message", found: 4, newest: 3)) {
-            try ActorMessage.decode([4])
+        #expect(throws: WireError.version(what: "actor message", found: 5, newest: 4)) {
+            try ActorMessage.decode([5])
         }
         #expect(throws: WireError.unknown(what: "message content", value: 5)) {
             try ActorMessage.decode(Self.head + [5])
@@ -62,7 +62,7 @@ struct MessageCodingTests {
         #expect(try ActorMessage.decode(bytes) == message)
     }
 
-    @Test("A call with a work hash has version three")
+    @Test("A call with a work hash has version three, or four if it is one-way")
     func aCallWithAWorkHashHasVersionThree() throws {
         var message = Self.message(.call(action: "a", input: [8, 9]))
         message.workHash = 5
@@ -71,6 +71,11 @@ struct MessageCodingTests {
             message.encodedTrace = trace
             #expect(message.encoded() == head + tail)
             #expect(try ActorMessage.decode(head + tail) == message)
+            var oneWay = message
+            oneWay.isOneWay = true
+            let bytes: [UInt8] = [4] + head.dropFirst() + tail
+            #expect(oneWay.encoded() == bytes)
+            #expect(try ActorMessage.decode(bytes) == oneWay)
         }
     }
 

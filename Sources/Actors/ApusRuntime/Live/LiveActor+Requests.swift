@@ -16,7 +16,7 @@ extension LiveActor {
         do { try DiskAdmission(shard: shard).check(request, to: kind) } catch {
             return request.reply(.failure(error))
         }
-        if let refusal = lifecycle.rejection, request.request.operation.definition.needsCode {
+        if let refusal = lifecycle.rejection, request.needsCode {
             return rejectParked(request, refusal)
         }
         if let sender = request.sender { run.note(caller: sender) }
@@ -106,19 +106,24 @@ extension LiveActor {
         }
     }
 
-    /// Performs a synchronous action that another actor calls, and records the response.
+    /// Performs a synchronous action or a destruction that another actor requests, and records the response.
     /// - Throws: `cluster.upgrade_pending`, in which case the call must wait.
     func receive(
         _ action: String, _ input: [UInt8], _ message: ActorMessage, at place: InboxPosition
     ) throws(ActorError) {
         touch()
         do {
-            let (reply, turn) = try turns.perform(.action(action), in: message.trace) {
-                try parts.actions.call(action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
+            let site: TurnSite = message.destroysTarget ? .hook("onDestroy") : .action(action)
+            let (reply, turn) = try turns.perform(
+                site, in: message.trace, mayExceedOutboxLimit: message.isOneWay
+            ) {
+                () throws -> (ActorReply, TurnEffects?) in
+                if message.destroysTarget { return (.destroyed, try instance.destroy(now: now, caller: nil)) }
+                return try parts.actions.call(
+                    action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
             }
-            let operations = [
-                partition.inbox.note(place), partition.outbox.answer(message, at: place, .success(reply)),
-            ]
+            let operations =
+                [partition.inbox.note(place)] + partition.outbox.answer(message, at: place, .success(reply))
             guard !turn.isQuery else { return partition.record(operations) }
             run.note(caller: message.sender)
             record(turn, also: operations) {}
@@ -138,6 +143,8 @@ extension ActorMessage {
             let options = MessageOptions(
                 priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
             return .send(queue: queue, body: Payload(body), options: options)
+        case .call(_, let input) where createsTarget:
+            return .getOrCreate(input: Payload(input) == .null ? nil : Payload(input))
         case .call(let action, let input): return .action(action, input: Payload(input))
         case .answer, .returned: return nil
         }

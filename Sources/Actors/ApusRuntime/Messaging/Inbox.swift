@@ -107,6 +107,8 @@ final class Inbox {
             return message.isAnswer ? try takeAnswer(message, place) : try request(message, place)
         } catch let error as ActorError {
             if error == .storeUnavailable { return .failed }
+            // No caller can repeat a creation whose `onCreate` found the outbox full.
+            if message.isOneWay, error.is(.outboxFull), mayBlock(place) { return .held }
             guard !message.isAnswer else { return recordResponseWithoutLoading(message, place) }
             if error.awaitedVersion != nil {
                 // A call is stored and repeated after the upgrade. A message stays in the sender's outbox.
@@ -142,8 +144,14 @@ final class Inbox {
         let address = message.target
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
+        if message.isOneWay, let actor = partition.actors[address] {
+            // The sender does not wait, so its next message would overtake a call that waits in the slot.
+            guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
+            if actor.overflowTarget != nil, mayBlock(place) { return .held }
+        }
         let missing = PendingWork(message)?.missingDeclaration(in: kind)
         switch message.content {
+        case .call where message.createsTarget: break
         case .call(let action, _)
         where ActorRequest.Operation.isForRuns(action) || action == ChildCall.action
             || OutgoingCall.queue(requestedBy: action) != nil:
@@ -160,13 +168,13 @@ final class Inbox {
         switch try partition.actors.find(address) {
         case .actor(let found): actor = found
         case .none(let tombstone):
-            if tombstone?.hasReceived(message) == true {
+            if message.destroysTarget || tombstone?.hasReceived(message) == true {
                 partition.record([note(place)])
                 return .performed
             }
-            actor = try partition.actors.create(
-                address, input: nil, for: missing == nil ? message.operation.map(kind.names.resolve) : nil,
-                replacing: tombstone)
+            let operation = missing == nil ? message.operation.map(kind.names.resolve) : nil
+            let input: [UInt8]? = if case .getOrCreate(let input) = operation { input?.bytes } else { nil }
+            actor = try partition.actors.create(address, input: input, for: operation, replacing: tombstone)
             shard.live.capacity.starts.noteCreation(in: partition)
         }
         guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
@@ -179,6 +187,7 @@ final class Inbox {
                 body, to: kind.names.queue(queue), delivery, in: message.trace, position: { note(place) },
                 actor)
                 ? .performed : hold(message, place)
+        case .call where message.createsTarget: partition.record([note(place)])
         case .call(let action, let input):
             if actor.isParked {
                 partition.calls.begin(message, place)
@@ -193,9 +202,9 @@ final class Inbox {
     /// Whether a message would create an actor while the backlog is full. It is admitted after
     /// `fullQueueTimeout`, because the backlog may depend on the messages behind it.
     private func waitsForBacklog(_ message: ActorMessage, _ place: InboxPosition) -> Bool {
-        guard shard.live.capacity.roomForChildren <= 0 else { return false }
+        guard shard.live.capacity.roomForChildren <= 0, !message.destroysTarget else { return false }
         // The start of a child run waits in `DeferredStarts` instead.
-        if case .call(let action, _) = message.content,
+        if !message.isOneWay, case .call(let action, _) = message.content,
             ActorRequest.Operation.isForRuns(action) || action == ChildCall.action
         {
             return false
@@ -223,7 +232,7 @@ final class Inbox {
 
     /// Returns an error for a message that can never be processed, so that its stream continues.
     func reject(_ message: ActorMessage, _ place: InboxPosition, _ error: ActorError) {
-        partition.record([note(place), partition.outbox.answer(message, at: place, .failure(error))])
+        partition.record([note(place)] + partition.outbox.answer(message, at: place, .failure(error)))
     }
 
     // MARK: Responses
@@ -306,10 +315,11 @@ final class Inbox {
     private func drop(_ message: ActorMessage, _ place: InboxPosition) -> DeliveryOutcome {
         shard.counters.answersDropped += 1
         if case .returned(let queue, _, _) = message.content {
+            let (noun, name) = UndeliveredMessage.destination(queue)
             shard.counters.messagesUndelivered += 1
             shard.logger.error(
                 """
-                cannot deliver a message from \(message.target) to queue "\(queue)" of \(message.sender), \
+                cannot deliver a message from \(message.target) to \(noun) "\(name)" of \(message.sender), \
                 and the sender no longer exists
                 """)
         }

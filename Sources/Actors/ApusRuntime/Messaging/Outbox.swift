@@ -69,7 +69,8 @@ final class Outbox {
     {
         let destination = shard.ring.partition(of: message.target)
         let (number, operation) = core.post(message, to: destination, at: partition.position.next)
-        if case .send = message.content, !message.target.isLimit, !core.hasRoom(for: 0, 0, to: destination) {
+        let isUnawaited: Bool = if case .send = message.content { true } else { message.isOneWay }
+        if isUnawaited, !message.target.isLimit, !core.hasRoom(for: 0, 0, to: destination) {
             overflows[destination, default: [:]][message.actorID] = message.target
         }
         shard.courier.busy.insert(partition.id)
@@ -77,10 +78,11 @@ final class Outbox {
         return (destination, number, operation)
     }
 
-    /// Posts the outcome of an incoming message to its sender.
+    /// Posts the outcome of an incoming message to its sender, except for the success of a one-way call.
     func answer(
         _ message: ActorMessage, at place: InboxPosition, _ result: Result<ActorReply, ActorError>
-    ) -> TurnOperation {
+    ) -> [TurnOperation] {
+        if message.isOneWay, case .success = result { return [] }
         var reply = ReplyRecord.encode(result)
         if case .failure = result, reply.count > ActorMessage.payloadBytesMax {
             reply = ReplyRecord.encode(.failure(.tooLarge("the error", limit: ActorMessage.payloadBytesMax)))
@@ -88,12 +90,14 @@ final class Outbox {
         let content: ActorMessage.Content =
             if case .send(let queue, let body, _) = message.content {
                 .returned(queue: queue, body: body, error: reply)
+            } else if message.isOneWay, case .call(let action, let input) = message.content {
+                .returned(queue: UndeliveredMessage.actionPrefix + action, body: input, error: reply)
             } else {
                 .answer(to: place.number, reply: reply)
             }
         let answer = ActorMessage(
             sender: message.target, target: message.sender, actorID: message.actorID, content: content)
-        return post(answer).operation
+        return [post(answer).operation]
     }
 
     /// Removes the messages of a record that was rejected.

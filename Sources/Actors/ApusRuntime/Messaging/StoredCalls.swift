@@ -129,6 +129,8 @@ final class StoredCalls {
                 shard.logger.error("cannot read \(message.target): \(error)")
                 return end(message, place, .failure(.hostFailure(error)))
             }
+        } else if message.destroysTarget {
+            operation = .destroy
         } else if let (queue, options) = OutgoingCall.request(in: action) {
             operation = .request(
                 queue: queue, body: Payload(input), timeoutMillis: nil, options: options)
@@ -155,7 +157,7 @@ final class StoredCalls {
             place.partition.shard.executor.perform { place.partition.calls.end(message, place, result) }
         }
         (work.parent, work.sender) = (child?.parent, message.sender)
-        work.workName = message.workHash.map(TurnOperation.itemID)
+        work.workName = message.workHash.map { TurnOperation.itemID($0) + (message.isOneWay ? place.id : []) }
         shard.handle(work)
         if case .getOrCreate = operation { shard.live.capacity.starts.noteCreation(in: partition) }
     }
@@ -219,6 +221,10 @@ final class StoredCalls {
                 """)
         }
         var result = result
+        if message.destroysTarget, case .failure(let error) = result, error.is(.actorNotFound) {
+            result = .success(.destroyed)
+        }
+        if message.isOneWay, case .success = result { result = .success(.output(.null)) }
         if case .success(.completed(let reply)) = result { result = .success(.output(reply)) }
         if case .success(.created(let isNew, _)) = result {
             result = .success(.output(Payload(isNew ? "true" : "false")))
@@ -226,9 +232,9 @@ final class StoredCalls {
         if case .success(.output(let output)) = result, output.bytes.count > ActorMessage.payloadBytesMax {
             result = .failure(.tooLarge("the action's output", limit: ActorMessage.payloadBytesMax))
         }
-        partition.record([
-            .ofPartition(.delete(.call, id: place.id)), partition.outbox.answer(message, at: place, result),
-        ])
+        partition.record(
+            [.ofPartition(.delete(.call, id: place.id))] + partition.outbox.answer(message, at: place, result)
+        )
     }
 }
 

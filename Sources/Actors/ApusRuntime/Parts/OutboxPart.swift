@@ -20,7 +20,11 @@ final class OutboxPart: ActorPart {
     }
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
-        if !effects.posts.isEmpty { try checkSizes(of: effects.posts) }
+        guard !effects.posts.isEmpty else { return }
+        if host.admission.version < .v4, effects.posts.contains(where: \.isCall) {
+            throw .upgradePending("calling, creating or destroying another actor in a turn", needs: .v4)
+        }
+        try checkSizes(of: effects.posts)
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
@@ -82,11 +86,12 @@ final class OutboxPart: ActorPart {
 
     /// Records a message that its target has rejected, together with the inbox position.
     func requeue(_ message: UndeliveredMessage, _ position: TurnOperation, _ host: any PartHost) {
+        let (noun, name) = UndeliveredMessage.destination(message.queue)
         var reason = "unknown error"
         if case .failure(let error)? = try? ReplyRecord.decode(message.error) { reason = error.message }
         host.logger.error(
             """
-            cannot deliver a message from \(host.address) to queue "\(message.queue)" of \(message.target): \
+            cannot deliver a message from \(host.address) to \(noun) "\(name)" of \(message.target): \
             \(reason)
             """)
         host.touch()
@@ -97,6 +102,12 @@ final class OutboxPart: ActorPart {
 
 extension TurnHost {
     func message(_ post: OutgoingPost) -> ActorMessage {
+        if post.isCall {
+            var call = message(.call(action: post.queue, input: post.body), to: post.target, in: post.trace)
+            // A restore reuses message numbers, so the time keeps the idempotency keys of new calls distinct.
+            (call.isOneWay, call.workHash) = (true, now.rawValue)
+            return call
+        }
         let delivery = MessageDelivery(
             delayMicros: UInt64(clamping: post.delay.wholeMicroseconds), priority: post.options.priority,
             deduplicationKey: post.options.deduplicationKey)

@@ -15,7 +15,9 @@ enum PendingWork {
         switch message.content {
         case .send(let queue, let body, _): self = .message(queue: queue, body: body)
         case .call(let action, let input):
-            guard action != ChildCall.action, !ActorRequest.Operation.isForRuns(action) else { return nil }
+            guard action != ChildCall.action, !message.destroysTarget,
+                !ActorRequest.Operation.isForRuns(action)
+            else { return nil }
             self =
                 OutgoingCall.queue(requestedBy: action).map { .message(queue: $0, body: input) }
                 ?? .action(action, input: input)

@@ -40,6 +40,11 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
         answer = reply
     }
 
+    /// Whether a parked actor cannot perform the request. Only operators can destroy it without `onDestroy`.
+    var needsCode: Bool {
+        if case .destroy = request.operation { isStoredCall } else { request.operation.definition.needsCode }
+    }
+
     /// Converts a timeout to a deadline without overflowing.
     static func deadline(in millis: UInt64, from now: UInt64) -> UInt64 {
         let (micros, overflow) = millis.multipliedReportingOverflow(by: 1_000)

@@ -3,9 +3,9 @@ import ApusProtocol
 
 /// A message from one actor to another, or the response to such a message (W60).
 package struct ActorMessage: Hashable, Sendable {
-    /// Version 2 appends the trace context, and version 3 the work hash. A message is written in the oldest
-    /// version that can hold it.
-    package static let version: UInt8 = 3
+    /// Version 2 appends the trace context, and version 3 the work hash. Version 4 has the layout of version
+    /// 3, and marks a one-way call. A message is written in the oldest version that can hold it.
+    package static let version: UInt8 = 4
     /// The maximum size of a body, input or output.
     package static let payloadBytesMax = 1 << 20
 
@@ -31,6 +31,8 @@ package struct ActorMessage: Hashable, Sendable {
     /// A hash of the calling operation and its input. Unlike the message number, it stays the same when a
     /// restored run repeats the call.
     package var workHash: UInt64?
+    /// Whether this call has no response. If it fails, it is returned like an undeliverable message.
+    package var isOneWay: Bool = false
 
     package init(sender: ActorAddress, target: ActorAddress, actorID: ActorID, content: Content) {
         self.sender = sender
@@ -45,6 +47,16 @@ package struct ActorMessage: Hashable, Sendable {
         case .send, .call: false
         case .answer, .returned: true
         }
+    }
+
+    /// Whether this call destroys its target.
+    package var destroysTarget: Bool { isOneWayCall(of: .destroy) }
+    /// Whether this one-way call only creates its target.
+    package var createsTarget: Bool { isOneWayCall(of: .getOrCreate) }
+
+    private func isOneWayCall(of operation: OperationDefinition) -> Bool {
+        guard isOneWay, case .call(let action, _) = content else { return false }
+        return action == operation.action
     }
 
     package var flow: MessageFlow {
@@ -66,7 +78,7 @@ package struct ActorMessage: Hashable, Sendable {
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: byteCount)
-        writer.byte(workHash != nil ? 3 : encodedTrace != nil ? 2 : 1)
+        writer.byte(isOneWay ? 4 : workHash != nil ? 3 : encodedTrace != nil ? 2 : 1)
         writer.address(sender)
         writer.address(target)
         writer.varint(actorID.rawValue)
@@ -92,8 +104,8 @@ package struct ActorMessage: Hashable, Sendable {
             writer.blob(body)
             writer.blob(error)
         }
-        if let workHash {
-            writer.fixed(workHash)
+        if workHash != nil || isOneWay {
+            writer.fixed(workHash ?? 0)
             writer.optional(encodedTrace) { $0.blob($1) }
         } else if let encodedTrace {
             writer.blob(encodedTrace)
@@ -134,6 +146,7 @@ package struct ActorMessage: Hashable, Sendable {
         case let tag: throw .unknown(what: "message content", value: UInt64(tag))
         }
         var message = ActorMessage(sender: sender, target: target, actorID: actorID, content: content)
+        message.isOneWay = version == 4
         if version > 2 {
             message.workHash = try reader.fixed(UInt64.self)
             message.encodedTrace = try reader.optional { reader throws(WireError) in try reader.blob() }

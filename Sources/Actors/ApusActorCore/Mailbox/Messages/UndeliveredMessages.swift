@@ -4,6 +4,14 @@ import ApusBase
 package struct UndeliveredMessage: Hashable, Sendable {
     package static let version: UInt8 = 1
 
+    /// Precedes the action's name in `queue` if the message was a one-way call.
+    package static let actionPrefix: String = "apus:action:"
+
+    /// Returns the queue or the action that a stored `queue` refers to.
+    package static func destination(_ queue: String) -> (noun: String, name: String) {
+        (queue.hasPrefix(actionPrefix) ? "action" : "queue", String(queue.trimmingPrefix(actionPrefix)))
+    }
+
     /// When the failure was reported, in microseconds since 1970.
     package var time: UInt64
     package var target: ActorAddress
