@@ -54,6 +54,8 @@ package protocol ActorKindDefinition: Sendable {
     var shortestRetention: Duration? { get }
     var actions: [String] { get }
     var asyncActions: Set<String> { get }
+    /// The actions that clients cannot call.
+    var internalActions: Set<String> { get }
     /// The actions that return many values.
     var streamActions: Set<String> { get }
     /// Whether the kind declares `onRequest`.
@@ -134,6 +136,9 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     private let validators: [String: Validator]
     let actions: [String]
     let asyncActions: Set<String>
+    let internalActions: Set<String> = Set(
+        DeclarationTable<Definition.Actions>.shared.members.filter { $0.declared.access == .internal }
+            .map(\.name))
     let streamActions: Set<String>
     let queries: Set<String>
     let queues: [String: any QueueDeclaration]

@@ -17,16 +17,17 @@ public struct ActorAsyncAction<
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
+    package let access: ActionAccess
     package let body: @Sendable (ActionContext<Definition>, Input) async throws -> Output
 
     /// Declares an action with an input and an output. `name` defaults to the property's name.
     // Disfavored so that the overload without a result wins when both apply.
     @_disfavoredOverload
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (ActionContext<Definition>, Input) async throws -> Output
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = body
     }
 }
@@ -36,10 +37,10 @@ extension ActorAsyncAction where Input == NoInput {
     // Disfavored so that a body without a result uses the next initializer when the types are explicit.
     @_disfavoredOverload
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Output
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = { context, _ in try await body(context) }
     }
 }
@@ -47,10 +48,10 @@ extension ActorAsyncAction where Input == NoInput {
 extension ActorAsyncAction where Input == NoInput, Output: EmptyOutput {
     /// Declares an action without an input or an output.
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Void
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = { context, _ in
             try await body(context)
             return Output()
@@ -63,10 +64,10 @@ extension ActorAsyncAction where Input == NoInput, Output == NoOutput {
     // Disfavored so that a body's result is not discarded.
     @_disfavoredOverload
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (ActionContext<Definition>) async throws -> Void
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = { context, _ in
             try await body(context)
             return NoOutput()
@@ -77,10 +78,10 @@ extension ActorAsyncAction where Input == NoInput, Output == NoOutput {
 extension ActorAsyncAction where Output == NoOutput {
     /// Declares an action without an output.
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (ActionContext<Definition>, Input) async throws -> Void
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = { context, input in
             try await body(context, input)
             return NoOutput()

@@ -12,10 +12,20 @@ package protocol Declared: Sendable {
     var explicitName: String? { get }
     /// The name before a rename, which remains the stored name.
     var formerName: String? { get }
+    var access: ActionAccess { get }
 }
 
 extension Declared {
     package var formerName: String? { nil }
+    package var access: ActionAccess { .public }
+}
+
+/// The callers of an action or a query.
+public enum ActionAccess: Sendable {
+    /// Clients, schedules and other actors can call the action.
+    case `public`
+    /// Only schedules and other actors can call the action. Every client receives `access.forbidden`.
+    case `internal`
 }
 
 /// A durable queue that the actor's run consumes. Declare it as ``Queue`` or ``CompletableQueue``.
@@ -124,6 +134,7 @@ public struct ActorAction<Definition: DurableActor, Input: Codable & Sendable, O
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
+    package let access: ActionAccess
     package let body: @Sendable (inout Turn<Definition>, Input) throws -> Output
 
     /// Declares an action with an input and an output. `name` defaults to the property's name.
@@ -132,10 +143,10 @@ public struct ActorAction<Definition: DurableActor, Input: Codable & Sendable, O
     // Disfavored so that the overload without a result wins when both apply.
     @_disfavoredOverload
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Output
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = body
     }
 }
@@ -145,10 +156,10 @@ extension ActorAction where Input == NoInput {
     // Disfavored so that a body without a result uses the next initializer when the types are explicit.
     @_disfavoredOverload
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Output
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = { turn, _ in try body(&turn) }
     }
 }
@@ -156,10 +167,10 @@ extension ActorAction where Input == NoInput {
 extension ActorAction where Input == NoInput, Output: EmptyOutput {
     /// Declares an action without an input or an output.
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = { turn, _ in
             try body(&turn)
             return Output()
@@ -172,10 +183,10 @@ extension ActorAction where Input == NoInput, Output == NoOutput {
     // Disfavored so that a body's result is not discarded.
     @_disfavoredOverload
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = { turn, _ in
             try body(&turn)
             return NoOutput()
@@ -186,10 +197,10 @@ extension ActorAction where Input == NoInput, Output == NoOutput {
 extension ActorAction where Output == NoOutput {
     /// Declares an action without an output.
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Void
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = { turn, input in
             try body(&turn, input)
             return NoOutput()
@@ -222,14 +233,15 @@ public struct ActorQuery<Definition: DurableActor, Output: Codable & Sendable>: 
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
+    package let access: ActionAccess
     package let body: @Sendable (ActorView<Definition>) throws -> Output
 
     /// Declares a query. `name` defaults to the property's name.
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (ActorView<Definition>) throws -> Output
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = body
     }
 }

@@ -298,6 +298,17 @@ public struct NoInput: Codable, Sendable { public init() {} }
 
 /// The limits and timeouts of one kind of actor.
 public struct ActorOptions: Sendable {
+    /// The requests that create an actor.
+    public enum Creation: Sendable {
+        /// Any action, query, message, connection or HTTP request creates the actor.
+        case onFirstUse
+        /// Only `create`, `Workflow.start` and the kind's webhooks create the actor. Other requests to an
+        /// absent actor fail with `actor.not_found`.
+        case explicit
+    }
+
+    /// The requests that create an actor of this kind.
+    public var creation: Creation
     /// The idle time after which the actor hibernates.
     public var idle: Duration
     /// The time limit of an asynchronous action.
@@ -314,9 +325,11 @@ public struct ActorOptions: Sendable {
 
     /// Creates options. Each parameter sets the property of the same name.
     public init(
+        creation: Creation = .onFirstUse,
         idle: Duration = .seconds(30), actionTimeout: Duration = .seconds(60), retainedIterations: Int = 20,
         historyMax: Int = 50_000, turnTimeout: Duration = .seconds(30), uploadBytesMax: Int = 0
     ) {
+        self.creation = creation
         self.idle = idle
         self.actionTimeout = actionTimeout
         self.retainedIterations = retainedIterations

@@ -11,14 +11,15 @@ public struct ActorQueryWithInput<
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
+    package let access: ActionAccess
     let body: @Sendable (ActorView<Definition>, Input) throws -> Output
 
     /// Declares a query with an input. `name` defaults to the property's name.
     public init(
-        name: String? = nil, formerly: String? = nil,
+        name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
         _ body: @escaping @Sendable (ActorView<Definition>, Input) throws -> Output
     ) {
-        (explicitName, formerName) = (name, formerly)
+        (explicitName, formerName, self.access) = (name, formerly, access)
         self.body = body
     }
 }

@@ -9,13 +9,13 @@ package enum KindReader {
     package static func read(_ kinds: [any ActorKindDefinition]) async -> [DeclaredKind] {
         // Without trap handling, a decoder that traps would end the process.
         guard apus_guests_install() else {
-            return kinds.sorted { $0.name < $1.name }.map { $0.declaration { _ in .unknown } }
+            return kinds.sorted { $0.name < $1.name }.map { $0.clientDeclaration { _ in .unknown } }
         }
         return await withCheckedContinuation { continuation in
             Thread.start(name: "apus-types") {
                 continuation.resume(
                     returning: kinds.sorted { $0.name < $1.name }.map { kind in
-                        kind.declaration { type in
+                        kind.clientDeclaration { type in
                             GuardedCall.run(within: .seconds(1)) { TypeProbe.shape(of: type) } ?? .unknown
                         }
                     })
@@ -39,5 +39,15 @@ package enum KindReader {
                 continuation.resume(returning: result)
             }
         }
+    }
+}
+
+extension ActorKindDefinition {
+    /// Describes the kind without its internal actions.
+    fileprivate func clientDeclaration(_ shape: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind
+    {
+        var declared = declaration(shape)
+        declared.actions.removeAll { internalActions.contains(names.action($0.name)) }
+        return declared
     }
 }

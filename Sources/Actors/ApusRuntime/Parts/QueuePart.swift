@@ -176,9 +176,7 @@ final class QueuePart: ActorPart {
             blobHolder = try blobs.holder(of: request.request)
             isRefused = waits ? host.hasRunEnded : try host.rejectsMessages
         } catch { return request.reply(.failure(error)) }
-        if !waits, options.deduplicationKey?.hasPrefix(WebhookEventKey.prefix) == true,
-            request.request.context?.name?.hasPrefix(WebhookEventKey.senderPrefix) == true
-        {
+        if request.request.isWebhookEvent {
             // Some providers never repeat a rejected event, so it waits for room or for a restart of the run.
             if mailbox.count(in: queue) == (isRefused ? 0 : rules.capacity) {
                 let cause = isRefused ? "the run has ended" : "the queue is full"

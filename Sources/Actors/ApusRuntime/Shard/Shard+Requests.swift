@@ -88,6 +88,9 @@ extension Shard {
                 _ = try ActorRequest.Operation(calling: name, input: input)
                 throw ActorError.actionNotFound(name, kind: address.kind, known: kind.actions)
             }
+            if kind.internalActions.contains(name) {
+                try KindAdmission(shard: self).checkCaller(ofInternalAction: name, request)
+            }
             if request.request.stream == nil, kind.streamActions.contains(name) {
                 throw ActorError.streamRequired
             }

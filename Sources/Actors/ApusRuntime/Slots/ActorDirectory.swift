@@ -131,6 +131,7 @@ final class ActorDirectory {
         for operation: ActorRequest.Operation?, replacing tombstone: Tombstone?
     ) throws -> LiveActor {
         guard partition.isServing else { throw ActorError.notOwner }
+        try KindAdmission(shard: shard).checkCreation(of: address, by: operation)
         guard failedCreations[address, default: 0] < RunCore.strikesMax else {
             throw ActorError(
                 .actorQuarantined, "the code that creates \(address) trapped on every attempt")

@@ -1,0 +1,48 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusProtocol
+
+/// Enforces a kind's rules for creating actors and for calling internal actions.
+struct KindAdmission {
+    let shard: Shard
+
+    /// Throws `actor.not_found` if the kind requires explicit creation, and the operation is not one.
+    func checkCreation(of address: ActorAddress, by operation: ActorRequest.Operation?) throws(ActorError) {
+        guard try shard.kind(address).options.creation == .explicit, operation?.definition != .getOrCreate
+        else { return }
+        if case .request(let caller)? = shard.caller, caller.request.isWebhookEvent { return }
+        var error = ActorError.notFound(address)
+        error.message += "; actors of this kind must be created explicitly"
+        throw error
+    }
+
+    /// Throws unless another actor has sent the request. Schedules do not pass through this check.
+    func checkCaller(ofInternalAction name: String, _ request: ShardRequest) throws(ActorError) {
+        guard request.request.context == nil else {
+            throw ActorError(
+                .forbidden, "action \"\(name)\" is internal; only schedules and other actors can call it")
+        }
+        // Before format version 3, a forwarded request of a client has no context.
+        guard request.isStoredCall || shard.store.formatVersion >= .v3 else {
+            throw .upgradePending("calling an internal action", needs: .v3)
+        }
+    }
+}
+
+extension ActorRequest {
+    /// Whether the gateway has sent this request for a webhook's verified event.
+    var isWebhookEvent: Bool {
+        guard case .send(_, _, let options) = operation else { return false }
+        return options.deduplicationKey?.hasPrefix(WebhookEventKey.prefix) == true
+            && context?.isWebhook == true
+    }
+}
+
+extension QueuedMessage {
+    var isWebhookEvent: Bool { sender.flatMap { try? RequestOrigin.decode($0) }?.client?.isWebhook == true }
+}
+
+extension RequestContext {
+    fileprivate var isWebhook: Bool { name?.hasPrefix(WebhookEventKey.senderPrefix) == true }
+}
