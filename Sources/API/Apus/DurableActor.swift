@@ -91,6 +91,7 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     ///
     /// The turn commits together with the end of the run. Messages that the method does not take stay in
     /// their queues, and the node logs a warning. If the method throws, all messages stay.
+    /// The method is also called for each webhook event that arrives after the end of the run.
     func onUnreadMessages(_ turn: inout Turn<Self>, _ messages: inout UnreadMessages<Self>) throws
 
     /// Creates ``Turn/memory`` each time the actor is loaded into memory, before `onCreate` and `onWake`.

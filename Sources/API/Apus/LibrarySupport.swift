@@ -5,6 +5,19 @@ import ApusProtocol
 package protocol CleanupHook: Sendable {
     /// Runs in the turn of `onCancel`.
     func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws
+    /// Whether the actor waits for a person's decision, so that retention must not delete it.
+    func awaitsApproval(in db: Database) throws -> Bool
+}
+
+package protocol ApprovalSource {
+    /// Whether a library in the actor waits for a person's decision. Call this inside a turn.
+    func awaitsApproval() throws -> Bool
+}
+
+extension TypedInstance: ApprovalSource {
+    package func awaitsApproval() throws -> Bool {
+        try kind.cleanupHooks.contains { try $0.awaitsApproval(in: Database(database, .read)) }
+    }
 }
 
 /// The handling of a workflow turn that exceeds the size limit of the state or of a record.

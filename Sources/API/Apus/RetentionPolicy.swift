@@ -6,10 +6,18 @@
 /// }
 /// ```
 ///
-/// Each period starts at the end of the run or at the actor's last request, whichever is later. An expired
-/// actor is destroyed: `onDestroy` is called, and its state, history and database are deleted. To exempt one
-/// actor, call ``Turn/keep()``.
+/// By default, each period starts at the end of the run or at the actor's last request, whichever is later.
+/// An expired actor is destroyed: `onDestroy` is called, and its state, history and database are deleted. To
+/// exempt one actor, call ``Turn/keep()``.
 public struct RetentionPolicy: Hashable, Sendable {
+    /// The time from which a finished run's period counts.
+    public enum Start: Sendable {
+        /// The end of the run or the actor's last request, whichever is later.
+        case lastUse
+        /// The end of the run. Later requests do not extend the period.
+        case endOfRun
+    }
+
     /// The period for actors whose run has completed.
     public var completed: Duration?
     /// The period for actors whose run has failed.
@@ -19,11 +27,18 @@ public struct RetentionPolicy: Hashable, Sendable {
     /// The period for all other actors that have no pending work: actors without a workflow, runs that wait
     /// only for a message without a timeout, and finished runs whose outcome has no period of its own.
     public var idle: Duration?
+    /// The start of `completed`, `failed` and `cancelled`. The `idle` period always starts at the last use.
+    public var start: Start
+    /// Whether `idle` also deletes a chat in which a tool call awaits approval.
+    public var deletesAwaitingApproval: Bool
 
     /// Creates a policy. Each period must be at least one second; `nil` sets no limit.
     public init(
-        completed: Duration? = nil, failed: Duration? = nil, cancelled: Duration? = nil, idle: Duration? = nil
+        completed: Duration? = nil, failed: Duration? = nil, cancelled: Duration? = nil,
+        idle: Duration? = nil,
+        from start: Start = .lastUse, deletesAwaitingApproval: Bool = false
     ) {
+        (self.start, self.deletesAwaitingApproval) = (start, deletesAwaitingApproval)
         (self.completed, self.failed, self.cancelled, self.idle) = (completed, failed, cancelled, idle)
     }
 

@@ -154,6 +154,11 @@ extension Turn where Definition: ChatAgent {
 }
 
 extension QueueOf: CleanupHook where Body == ChatSignal {
+    package func awaitsApproval(in db: Database) throws -> Bool {
+        guard try AgentSchema.chat.exists(in: db) else { return false }
+        return try db.first(Int.self, "SELECT 1 FROM agent_calls WHERE state = 'awaitingApproval'") != nil
+    }
+
     /// Ends the answers of a cancelled chat, so that it asks for no approval.
     package func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws {
         guard try AgentSchema.chat.exists(in: turn.db) else { return }

@@ -88,6 +88,11 @@ extension LiveActor: QueueHost {
     func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
     func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.handOver(message, then) }
 
+    func offerLateEvent(_ message: QueuedMessage) {
+        guard lifecycle.isActive, let turn = run.leftovers.offer([message]), !turn.isEmpty else { return }
+        record(turn) {}
+    }
+
     func messagesArrived() {
         run.offerMessages()
         arm()

@@ -16,11 +16,17 @@ protocol QueueHost: TurnHost {
     func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void)
     /// Lets the run take queued messages, if it is waiting for any.
     func messagesArrived()
+    /// Offers a stored webhook event to `onUnreadMessages`, because the run has ended.
+    func offerLateEvent(_ message: QueuedMessage)
 
     var waiterCount: Int { get }
     /// Holds a request until its message is completed.
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest)
     func notifyWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>)
+}
+
+extension QueueHost {
+    func offerLateEvent(_ message: QueuedMessage) {}
 }
 
 /// The queues of an actor. Messages come from clients, from other actors, and from the actor's own turns.
@@ -178,9 +184,8 @@ final class QueuePart: ActorPart {
         } catch { return request.reply(.failure(error)) }
         if request.request.isWebhookEvent {
             // Some providers never repeat a rejected event, so it waits for room or for a restart of the run.
-            if mailbox.count(in: queue) == (isRefused ? 0 : rules.capacity) {
-                let cause = isRefused ? "the run has ended" : "the queue is full"
-                host.logger.warning("webhook events wait in queue \"\(queue)\" of \(host.address); \(cause)")
+            if mailbox.count(in: queue) == rules.capacity {
+                reportEvents(in: queue, "the queue is full", host)
             }
             rules.capacity += min(.max - rules.capacity, Self.webhookBytesMax / (256 + body.bytes.count))
         } else if isRefused {
@@ -209,6 +214,13 @@ final class QueuePart: ActorPart {
         let published = blobHolder.map { blobs.release(heldBy: $0, publishing: true, host) } ?? []
         store(message, published + memory, host) { if !waits { request.reply(.success(accepted)) } }
         if waits { host.wait(for: message.number, timeout, request) }
+        guard isRefused else { return }
+        host.offerLateEvent(message)
+        if mailbox.count(in: queue) == 1 { reportEvents(in: queue, "the run has ended", host) }
+    }
+
+    private func reportEvents(in queue: String, _ cause: String, _ host: any PartHost) {
+        host.logger.warning("webhook events wait in queue \"\(queue)\" of \(host.address); \(cause)")
     }
 
     /// Queues a message from another actor.

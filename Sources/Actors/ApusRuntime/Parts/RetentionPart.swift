@@ -26,6 +26,10 @@ final class RetentionPart: ActorPart {
         lastUse = now
         guard storedUse.map({ $0 < now }) ?? true else { return }
         host.record([store(use: now + min(period / 16, .hours(1)))]) {}
+        // An actor that is read constantly never hibernates, but its period still ends.
+        if host.kind.retention.start == .endOfRun, let actor = host as? LiveActor, actor.hasRunEnded {
+            actor.partition.sweeper.review(actor)
+        }
     }
 
     /// Adds the exact time of the last use to the pending operations.

@@ -175,16 +175,37 @@ struct Deactivation: ActorProcedure {
     // MARK: Destruction
 
     /// Destroys an actor that was loaded because its retention period has ended, unless it is in use again.
-    func expire() {
-        guard actor.lifecycle.isActive, !actor.isParked, parts.retention.lastUse == nil,
-            !actor.slot.queue.isInUse, (try? parts.retention.isKept(actor)) == false
+    func expire() { if parts.retention.lastUse == nil { destroyExpired() } }
+
+    /// Destroys an actor in memory whose fixed period has ended. The stored data may lack its latest changes,
+    /// so this method checks for pending work again.
+    func expireWhileInUse() {
+        guard let end = actor.kind.retention.fixedExpiry(of: run.record), end <= actor.now,
+            !parts.isBusy(at: actor.now), parts.schedules.table.wake == nil,
+            parts.connections?.table.hasRecords != true
         else { return }
+        let mailbox = parts.queues.mailbox
+        let messages = mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
+        if actor.kind.expiryOfWebhookEvents(in: messages) ?? .max <= actor.now.rawValue { destroyExpired() }
+    }
+
+    private func destroyExpired() {
+        guard actor.lifecycle.isActive, !actor.isParked, !actor.slot.queue.isInUse,
+            (try? parts.retention.isKept(actor)) == false
+        else { return }
+        let policy = actor.kind.retention
+        let approvals =
+            actor.hasRunEnded || policy.deletesAwaitingApproval ? nil : actor.instance as? any ApprovalSource
         let turn = actor.turns.performHook("onDestroy", isRepeatable: true) {
-            try actor.instance.destroy(now: actor.now, caller: nil)
+            if try approvals?.awaitsApproval() == true { return TurnEffects() }
+            return try actor.instance.destroy(now: actor.now, caller: nil)
         }
-        // If the hook has failed, the next attempt follows after another period.
-        guard let turn else { return parts.retention.noteUse(actor) }
-        actor.record(turn) { shard.counters.expirations += 1 }
+        if let turn, turn.destroys { return actor.record(turn) { shard.counters.expirations += 1 } }
+        // The hook has failed or an approval is pending, so the next attempt follows after another period.
+        if let end = policy.fixedExpiry(of: run.record) {
+            partition.sweeper.expiry.postpone(actor.id, by: end.since(Timestamp(rawValue: run.record.since)))
+        }
+        parts.retention.noteUse(actor)
     }
 
     /// Replaces the actor with a tombstone, or deletes it if it has no stored responses.

@@ -6,17 +6,22 @@ import ApusWorkflowCore
 
 /// Computes when the hibernated actors of one kind in one partition expire.
 struct ExpiryRule {
-    let policy: RetentionPolicy
+    let kind: any ActorKindDefinition
     /// When usage tracking began. Every actor is assumed to have been in use until then.
     let start: UInt64
     let partition: PartitionID
     let store: any HostStore
 
+    private var policy: RetentionPolicy { kind.retention }
+
     /// Returns when the actor expires, in microseconds since 1970; nil if it cannot expire in its current
     /// state.
     /// - Parameter horizon: a result after this time is only a lower bound, which avoids reading the actor's
     ///   items.
-    func expiry(of actor: StoredActor, exactUntil horizon: UInt64 = .max) throws -> UInt64? {
+    /// - Parameter keptForEvents: called if only unread webhook events prevent the expiry.
+    func expiry(
+        of actor: StoredActor, exactUntil horizon: UInt64 = .max, keptForEvents: () -> Void
+    ) throws -> UInt64? {
         guard let run = try actor.runRecord(), let period = period(for: run, WakeTime(stored: actor.wakeAt))
         else { return nil }
         func end(after time: UInt64) -> UInt64 { (Timestamp(rawValue: time) + period).rawValue }
@@ -24,10 +29,19 @@ struct ExpiryRule {
         guard expiry <= horizon else { return expiry }
         for item in try store.items(of: actor.id, in: partition, space: .retention) {
             guard item.id == RetentionItem.lastUseID else { return nil }
+            guard policy.fixedExpiry(of: run) == nil else { continue }
             expiry = max(expiry, end(after: try RetentionItem.decode(item.body)))
         }
         guard expiry <= horizon else { return expiry }
-        return try hasPendingWork(actor, run) ? nil : expiry
+        guard try !hasPendingWork(actor, run) else { return nil }
+        let messages = try store.items(of: actor.id, in: partition, space: .message).map {
+            try QueuedMessage.decode($0.body)
+        }
+        guard let release = kind.expiryOfWebhookEvents(in: messages) else {
+            keptForEvents()
+            return nil
+        }
+        return max(expiry, release)
     }
 
     private func period(for run: RunRecord, _ wake: WakeTime) -> Duration? {
@@ -35,9 +49,7 @@ struct ExpiryRule {
             return nil
         }
         switch run.status {
-        case .completed: return policy.completed ?? policy.idle
-        case .failed: return policy.failed ?? policy.idle
-        case .cancelled: return policy.cancelled ?? policy.idle
+        case .completed, .failed, .cancelled: return policy.period(after: run.status) ?? policy.idle
         // A run with children never expires, because destroying its actor would cancel them.
         case .waiting where wake == .never && run.children.isEmpty && run.startingChildren.isEmpty:
             return policy.idle
@@ -57,6 +69,39 @@ struct ExpiryRule {
         // The wake time may be a stream's expiry, which does not prevent the actor from expiring.
         guard actor.wakeAt != nil else { return false }
         return try store.schedules(of: actor.id, in: partition).wake != nil
+    }
+}
+
+extension RetentionPolicy {
+    fileprivate func period(after outcome: RunStatus) -> Duration? {
+        switch outcome {
+        case .completed: completed
+        case .failed: failed
+        case .cancelled: cancelled
+        default: nil
+        }
+    }
+
+    /// Returns the end of a run's period if requests do not extend it, and nil otherwise.
+    func fixedExpiry(of run: RunRecord) -> Timestamp? {
+        start == .endOfRun ? period(after: run.status).map { Timestamp(rawValue: run.since) + $0 } : nil
+    }
+}
+
+extension ActorKindDefinition {
+    /// Returns when the last unread webhook event outlives its queue's retention; nil if one never does.
+    ///
+    /// The provider was told that these events are stored, and does not send them again.
+    func expiryOfWebhookEvents(in messages: [QueuedMessage]) -> UInt64? {
+        let deadLetters = Set(queues.values.compactMap(\.rules.deadLetter))
+        var expiry: UInt64 = 0
+        for message in messages where message.isWebhookEvent {
+            let queue = names.queue(message.queue)
+            guard !deadLetters.contains(queue) else { continue }
+            guard let period = queues[queue]?.rules.retention else { return nil }
+            expiry = max(expiry, (Timestamp(rawValue: message.enqueuedAt) + period).rawValue)
+        }
+        return expiry
     }
 }
 

@@ -8,8 +8,8 @@ import Logging
 /// Finds and destroys the actors of a partition whose retention period has ended.
 ///
 /// Expiry times are not stored, so a changed policy applies to existing actors. A scan keeps the times of the
-/// next hour in memory, and the earliest later time starts the next scan. Actors in memory never expire; each
-/// is reviewed when it hibernates.
+/// next hour in memory, and the earliest later time starts the next scan. Actors in memory are reviewed when
+/// they hibernate, and while they are in use if their period counts from the end of the run.
 final class ExpirySweep {
     private static let horizon = Duration.hours(1)
     /// Gives clients time to reconnect after a failover, and separates scans when `upcoming` is full.
@@ -28,6 +28,9 @@ final class ExpirySweep {
     private var unscanned: [String] = []
     private var cursor: ActorAddress?
     private var nextScan: UInt64?
+    /// The earliest next attempt for each actor whose `onDestroy` has failed after a fixed period.
+    private var retries: [ActorID: UInt64] = [:]
+    private var eventWarnings: LogThrottle = LogThrottle(every: .seconds(60))
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
@@ -66,9 +69,9 @@ final class ExpirySweep {
             if starts[kind] == nil {
                 changes.append(.put(.retention, id: Array(kind.utf8), RetentionItem.encode(start)))
             }
-            rules[kind] = ExpiryRule(
-                policy: shard.kinds[kind]?.retention ?? .forever, start: start, partition: partition.id,
-                store: shard.store)
+            rules[kind] = shard.kinds[kind].map {
+                ExpiryRule(kind: $0, start: start, partition: partition.id, store: shard.store)
+            }
         }
         unstored = changes
         if partition.position > .zero { storeRules() }
@@ -88,10 +91,26 @@ final class ExpirySweep {
         guard partition.actors.problem(of: actor.id) == nil, partition.claims[actor.id].isEmpty else {
             return nil
         }
-        return try rules?[actor.address.kind.name]?.expiry(of: actor, exactUntil: horizon)
+        let time = try rules?[actor.address.kind.name]?.expiry(of: actor, exactUntil: horizon) {
+            // A description has no horizon, and its actor may be far from expiring.
+            guard horizon != .max else { return }
+            eventWarnings.note(shard.reading.monotonic) { [shard] _ in
+                shard.logger.warning(
+                    """
+                    retention keeps \(actor.address), because it has unread webhook events; restart its run, \
+                    or delete the events or the actor
+                    """)
+            }
+        }
+        return time.map { max($0, retries[actor.id] ?? 0) }
     }
 
-    /// Schedules the expiry of an actor that has just left memory.
+    /// Delays the next attempt to destroy an actor whose use does not restart its period.
+    func postpone(_ id: ActorID, by period: Duration) {
+        retries[id] = (now + min(period, Self.horizon)).rawValue
+    }
+
+    /// Schedules the expiry of an actor from its stored data.
     func review(_ id: ActorID) {
         upcoming.cancel(id)
         do {
@@ -121,6 +140,7 @@ final class ExpirySweep {
         if unscanned.isEmpty {
             guard let time = nextScan, time <= now.rawValue else { return [] }
             nextScan = nil
+            retries = retries.filter { $0.value > time }
             guard let rules else {
                 start()
                 return []
@@ -157,10 +177,14 @@ final class ExpirySweep {
         guard partition.isServing else { return schedule(id, at: now.rawValue) }
         do {
             guard let stored = try shard.store.actor(id, in: partition.id),
-                partition.actors[stored.address] == nil,
                 let time = try expiry(of: stored)
             else { return }
             guard time <= now.rawValue else { return schedule(id, at: time) }
+            retries[id] = nil
+            if let actor = partition.actors[stored.address] {
+                if actor.id == id { actor.whenFree { actor.deactivation.expireWhileInUse() } }
+                return
+            }
             // Postpone the expiry while any request waits for the actor or its run.
             guard partition.actors.slot(at: stored.address) == nil else {
                 return schedule(id, at: (now + Self.delayMax).rawValue)

@@ -19,7 +19,7 @@ final class Sweeper {
         arm()
     }
 
-    /// Call this when an actor has left memory.
+    /// Call this when an actor has left memory, or is in use although its period may end.
     func review(_ actor: LiveActor) {
         guard actor.kind.shortestRetention != nil else { return }
         expiry.review(actor.id)

@@ -138,6 +138,7 @@ struct ActorRun {
         TurnOperation(run.state.core.history.setRequester(requester, of: index, at: node))
     }
 
+    var leftovers: LeftoverMessages { run.leftovers }
     var calls: RunCalls { RunCalls(run: run) }
     var permits: StepPermits { run.permits }
 

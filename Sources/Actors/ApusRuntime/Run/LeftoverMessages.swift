@@ -39,11 +39,16 @@ struct LeftoverMessages {
     /// Offers the messages to `onUnreadMessages`, and logs those that remain.
     /// - Returns: the hook's turn, which belongs in the record that ends the run.
     func handle(runsHook: Bool) -> RecordableTurn? {
-        let (host, queues) = (run.host, run.host.queues)
+        let queues = run.host.queues
         guard queues.mailbox.count > 0, !counts.isEmpty else { return nil }
         defer { report() }
-        guard runsHook, let hooks = host.instance as? any UnreadMessageHook else { return nil }
-        let messages = counts.flatMap { queues.mailbox.messages(in: $0.queue) }
+        return runsHook ? offer(counts.flatMap { queues.mailbox.messages(in: $0.queue) }) : nil
+    }
+
+    /// Runs `onUnreadMessages`, and removes the messages that it takes. The caller must record the turn.
+    func offer(_ messages: [QueuedMessage]) -> RecordableTurn? {
+        let (host, queues) = (run.host, run.host.queues)
+        guard let hooks = host.instance as? any UnreadMessageHook else { return nil }
         var taken: Set<UInt64> = []
         var turn = host.turns.performHook("onUnreadMessages", in: run.traces.trace(at: .root)) {
             let result = try hooks.offer(messages, status: run.state.core.record.status, now: run.now)
@@ -51,7 +56,7 @@ struct LeftoverMessages {
             return result.effects
         }
         guard turn != nil else { return nil }
-        queues.remove(numbers: taken)
+        if !taken.isEmpty { queues.remove(numbers: taken) }
         for message in messages where taken.contains(message.number) {
             turn?.operations +=
                 [.deleteMessage(message.number)] + queues.answer(message.requester, .failure(.runEnded), host)
