@@ -181,6 +181,14 @@ struct WebhookTests {
                 let answer = try await provider.send("GET", path, headers: [:])
                 #expect(answer.status == status && (answer.text == "17") == (status == 200))
             }
+            for (name, body, status) in [
+                ("slack", "ssl_check=1&token=t", 200), ("slack", "token=t&ssl_check=1", 200),
+                ("slack", "text=ssl_check=1", 400), ("slack", #"{"text":"&ssl_check=1&"}"#, 400),
+                ("zoom", "ssl_check=1", 400),
+            ] {
+                let unsigned = try await provider.post("account/\(name)", .stripe, body)
+                #expect(unsigned.status == status && unsigned.text.isEmpty == (status == 200), "\(body)")
+            }
             let command = try await provider.post("account/slack", .slack, "user=1&text=a+%26+b")
             #expect(command.status == 202 && command.text == "a & b")
             #expect(try await provider.post("account/slack", .slack, slack + slack + slack).status == 413)

@@ -54,6 +54,15 @@ extension SignatureScheme {
         }
     }
 
+    /// Whether the body is the form with which Slack tests a command URL's certificate. Slack does not sign it.
+    func isCertificateCheck(_ body: [UInt8]) -> Bool {
+        // The text in a JSON event can contain the same characters as the form's field.
+        guard case .slack = format, body.count <= 1_024, !body.contains(UInt8(ascii: "\"")) else {
+            return false
+        }
+        return body.split(separator: UInt8(ascii: "&")).contains { $0.elementsEqual("ssl_check=1".utf8) }
+    }
+
     /// Returns the JSON response if a request that was signed with `key` is the provider's test of the URL.
     func challengeResponse(to body: [UInt8], key: [UInt8]) -> [UInt8]? {
         struct Slack: Decodable { var type: String, challenge: String }

@@ -13,6 +13,9 @@ extension WebhookRoute {
         func json(_ body: some Sequence<UInt8>) -> Response {
             Response(status: 200, headers: [RawHeader("content-type", "application/json")], body: Array(body))
         }
+        if scheme?.isCertificateCheck(raw.body) == true {
+            return Response(status: 200, headers: [], body: [])
+        }
         let isEvent = raw.method == "POST"
         if isEvent, let key = try scheme?.verify(raw, now: AuditTrail.now / 1_000_000),
             let body = scheme?.challengeResponse(to: raw.body, key: key)
