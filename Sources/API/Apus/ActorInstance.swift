@@ -84,6 +84,8 @@ package protocol ActorKindDefinition: Sendable {
     var connections: ConnectionRules? { get }
     /// The kind's `authorize` hook. If nil, only the token is checked.
     var authorize: AuthorizeRule? { get }
+    /// The kind's `authorizeSearch` hook, if it has one.
+    var authorizeSearch: (@Sendable (Caller) async throws -> SearchPermission)? { get }
     /// Returns the routes of the kind's webhooks. Throws if a declaration is invalid.
     func webhookRoutes() throws -> [WebhookRoute]
     /// Warnings about declarations and hooks that would be silently ignored.
@@ -209,7 +211,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
 
     var diagnostics: [String] {
         NearMisses.all(in: definition, named: name) + onRequestWarnings + authorizeWarnings
-            + connectionWarnings
+            + connectionWarnings + searchWarnings
     }
 
     func validate(input: [UInt8]) throws(ActorError) {

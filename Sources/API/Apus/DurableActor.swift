@@ -34,6 +34,8 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     associatedtype AuthorizeOutput = NoAuthorization
     /// The result of an asynchronous `authorize`.
     associatedtype AsyncAuthorizeOutput = NoAuthorization
+    /// The result type of `authorizeSearch`. It is inferred; return a `SearchPermission`.
+    associatedtype AuthorizeSearchOutput = NoAuthorization
     /// The result type of `onCancel`. It is inferred; declare `onCancel` without a result.
     associatedtype CancelOutput = NoCancelHandler
     /// The result type of `onRequest`. It is inferred; return an ``ActorHTTPResponse``.
@@ -142,6 +144,17 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     ///
     /// Implement only one of the two forms.
     func authorize(_ caller: Caller, _ request: AccessRequest) async throws -> AsyncAuthorizeOutput
+
+    /// Returns the actors of this kind that a client with the `read` or `follow` scope may list and count.
+    ///
+    /// A search reveals their state without calling `authorize`. The method is not called for operators.
+    ///
+    /// ```swift
+    /// func authorizeSearch(_ caller: Caller) -> SearchPermission {
+    ///     caller.claims?.string("tenant").map { .keys(under: $0) } ?? .denied
+    /// }
+    /// ```
+    func authorizeSearch(_ caller: Caller) async throws -> AuthorizeSearchOutput
 
     // More incorrect signatures to detect. `_AuthorizeNearMisses` cannot refer to `Turn<Self>`.
     associatedtype _TurnAuthorizeMiss = NoAuthorization

@@ -6,7 +6,41 @@ package enum AuthorizeRule: Sendable {
     case asynchronous(@Sendable (Caller, AccessRequest) async throws -> Bool)
 }
 
+extension DurableActor where AuthorizeSearchOutput == NoAuthorization {
+    /// The default implementation, which marks the kind as having no hook for searches.
+    public func authorizeSearch(_ caller: Caller) async throws -> NoAuthorization { NoAuthorization() }
+}
+
 extension KindDefinition {
+    var authorizeSearch: (@Sendable (Caller) async throws -> SearchPermission)? {
+        // A method with a wrong signature must not leave the kind's actors searchable.
+        guard Definition.AuthorizeSearchOutput.self != NoAuthorization.self || hasInvalidSearchHook else {
+            return nil
+        }
+        return { [definition] caller in
+            let output: Definition.AuthorizeSearchOutput = try await definition.authorizeSearch(caller)
+            return output as? SearchPermission ?? .denied
+        }
+    }
+
+    private var hasInvalidSearchHook: Bool {
+        let output: Any.Type = Definition.AuthorizeSearchOutput.self
+        guard output == NoAuthorization.self else {
+            return output != SearchPermission.self && output != SearchPermission?.self
+        }
+        return TypeMember.all(of: definition).contains { $0.mentions(["SearchPermission"]) }
+    }
+
+    var searchWarnings: [String] {
+        guard hasInvalidSearchHook else { return [] }
+        return [
+            """
+            \(name): `authorizeSearch` has the wrong signature, so only operators can search; write `func \
+            authorizeSearch(_ caller: Caller) -> SearchPermission`
+            """
+        ]
+    }
+
     var authorize: AuthorizeRule? {
         if Definition.AuthorizeOutput.self != NoAuthorization.self {
             return .synchronous { [definition, names] in

@@ -79,6 +79,9 @@ extension NodeConfiguration {
             if kind.names.label != kind.name {
                 gateway.kindAliases.storedNames[kind.names.label] = try ActorKind(kind.name)
             }
+            if let authorizer = SearchAuthorizer(kind, logger: logger) {
+                gateway.access.searchAuthorizers[kind.name] = { await authorizer.permission(for: $0) }
+            }
             guard let authorizer = Authorizer(kind, logger: logger) else { continue }
             logger.info("kind \(kind.name) uses a custom `authorize` method")
             gateway.access.authorizers[kind.name] = { authorizer.ask($0, $1, $2) }

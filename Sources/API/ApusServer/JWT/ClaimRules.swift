@@ -13,7 +13,7 @@ struct ClaimRules {
         guard !issuer.scopes.contains(.cluster) else {
             throw InvalidJWTIssuer("a JWT cannot have the cluster scope; use `apus tokens create`")
         }
-        for template in issuer.keyPatterns where Self.pattern(template, claim: { _ in "x" }) == nil {
+        for template in issuer.keyPatterns where Self.patterns(template, claim: { _ in "x" }) == nil {
             throw InvalidJWTIssuer("\"\(template)\" is not a valid key pattern; expected one like {sub}/*")
         }
     }
@@ -120,13 +120,13 @@ struct ClaimRules {
 
     private func keys(_ own: [String]?, _ claims: JSONObject) throws(ActorError) -> [KeyPattern] {
         if let own {
-            return try own.map { (text) throws(ActorError) in
-                if let pattern = KeyPattern(text) { return pattern }
+            return try own.map { (text) throws(ActorError) -> [KeyPattern] in
+                if let patterns = KeyPattern.parse(text) { return patterns }
                 throw .invalidJWT(
                     "has the invalid key pattern \"\(text.prefix(80))\"; expected one like org-1/*")
-            }
+            }.flatMap { $0 }
         }
-        let patterns = issuer.keyPatterns.compactMap { Self.pattern($0, claim: claims.string(atPath:)) }
+        let patterns = issuer.keyPatterns.flatMap { Self.patterns($0, claim: claims.string(atPath:)) ?? [] }
         // An empty list would allow all keys.
         if patterns.isEmpty, let template = issuer.keyPatterns.first {
             throw .invalidJWT("lacks a string claim that the node's key pattern \(template) needs")
@@ -135,7 +135,7 @@ struct ClaimRules {
     }
 
     /// Replaces each `{NAME}` with a claim, escaped so that `*` and `/` in its value match only themselves.
-    private static func pattern(_ template: String, claim: (String) -> String?) -> KeyPattern? {
+    private static func patterns(_ template: String, claim: (String) -> String?) -> [KeyPattern]? {
         var (text, rest) = ("", template[...])
         while let open = rest.firstIndex(of: "{") {
             guard let close = rest[open...].firstIndex(of: "}"),
@@ -144,6 +144,6 @@ struct ClaimRules {
             text += rest[..<open] + ActorKey.percentEncoded(value)
             rest = rest[close...].dropFirst()
         }
-        return KeyPattern(text + rest)
+        return KeyPattern.parse(text + rest)
     }
 }

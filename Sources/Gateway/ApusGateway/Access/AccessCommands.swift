@@ -108,12 +108,12 @@ extension AccessGate {
         }
         var keys: [KeyPattern] = []
         for text in try texts("keys") {
-            guard let key = KeyPattern(text) else {
+            guard let patterns = KeyPattern.parse(text) else {
                 throw .validation(
                     "\"\(text.prefix(80))\" is not a valid key pattern; expected a pattern like org-1/*",
                     field: "keys")
             }
-            keys.append(key)
+            keys += patterns
         }
         let end = try arguments.integer("expiresInSeconds", in: 1...secondsMax).map { now + .seconds($0) }
         let rate = try arguments.integer("requestsPerSecond", in: 1...UInt64(AccessGrant.rateMax)).map {

@@ -16,6 +16,9 @@ package struct AccessPolicy: Sendable {
     /// The `authorize` functions by kind name. Each calls its completion once, with an error or `nil`.
     package var authorizers:
         [String: @Sendable (Caller, AccessRequest, @escaping @Sendable (ActorError?) -> Void) -> Void] = [:]
+    /// The `authorizeSearch` functions by kind name.
+    package var searchAuthorizers:
+        [String: @Sendable (Caller) async -> Result<SearchPermission, ActorError>] = [:]
 
     /// The host names that a node without authentication accepts.
     package var hosts = AllowedHosts()

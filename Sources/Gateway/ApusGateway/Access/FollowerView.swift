@@ -19,6 +19,21 @@ enum FollowerView {
         return .object(event.members(["at", "more"]) + ["actor": actor, "entries": none, "retained": none])
     }
 
+    /// Filters an actor in a search result. Search attributes are derived from the visible state.
+    static func listed(_ actor: Payload) -> Payload {
+        .object(actor.members(actorMembers + ["attributes"]) + ["run": actor["run"]?.members(runMembers)])
+    }
+
+    /// Rejects a search whose conditions or groups would reveal the hidden members.
+    static func check(_ search: ActorSearch) throws(ActorError) {
+        let allowed = ["kind", "status", "prefix", "older", "newer", "createdAfter", "createdBefore"]
+        let conditions: [String] = search.filter.parameters.map { $0.0 == "missing" ? $0.1 : $0.0 }
+        for name in conditions + (search.groupings ?? []).map(\.description)
+        where !allowed.contains(name) && !name.hasPrefix("attr.") {
+            throw ActorError(.forbidden, "searching by \(name) needs the scope read")
+        }
+    }
+
     private static func actor(_ actor: Payload) -> Payload {
         actor == .null
             ? actor : .object(actor.members(actorMembers) + ["run": actor["run"]?.members(runMembers)])

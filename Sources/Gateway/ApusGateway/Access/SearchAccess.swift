@@ -8,24 +8,25 @@ struct SearchAccess {
     private let caller: Caller
     private let scope: AccessScopes
 
-    /// - Throws: if the caller lacks the scope, or exceeds its rate limit.
+    /// - Throws: if the caller is not authenticated, or exceeds its rate limit.
     init(
         _ gateway: GatewayContext, _ credentials: ClientAuth, needing scope: AccessScopes = .read
     ) throws(ActorError) {
         (service, policy, self.scope) = (gateway.service, gateway.access.policy, scope)
         caller = try gateway.access.admit(credentials, for: [])
-        guard caller.scopes.allow(scope) else { throw forbidden(scope) }
     }
 
     private func forbidden(_ scope: AccessScopes) -> ActorError {
         policy.operatorDigest == nil ? .remoteOperator : .outOfScope(scope, caller)
     }
 
-    /// Returns the scope needed to list a kind. A kind with an `authorize` function requires `operate`,
-    /// because a list reveals actor state without calling that function.
+    /// Returns the scope needed to list a kind. A kind with its own access rules requires `operate`, unless
+    /// its `authorizeSearch` allows the search, because a list reveals actor state.
     private func scope(for kind: String) -> AccessScopes {
-        policy.authorizers[kind] == nil ? scope : .operate
+        policy.authorizers[kind] == nil && policy.searchAuthorizers[kind] == nil ? scope : .operate
     }
+
+    private var isFollower: Bool { !caller.scopes.allow(.read) }
 
     private func mayList(_ kind: String) -> Bool {
         caller.covers(kind: kind) && caller.scopes.allow(scope(for: kind))
@@ -33,21 +34,37 @@ struct SearchAccess {
 
     /// Limits a search to the actors that the caller may list.
     /// - Throws: if the search names a kind that the caller may not list.
-    func restricted(_ search: ActorSearch) throws(ActorError) -> ActorSearch {
+    func restricted(_ search: ActorSearch) async throws(ActorError) -> ActorSearch {
         var search = search
+        search.keyPatterns = caller.grant?.keys ?? []
+        search.now = service.virtualTime ?? AuditTrail.now
+        if scope == .read, search.filter.kinds.count == 1, let kind = search.filter.kinds.first,
+            let authorizer = policy.searchAuthorizers[kind], !mayList(kind)
+        {
+            guard caller.covers(kind: kind), caller.scopes.allow(.follow) else { throw forbidden(.follow) }
+            if isFollower { try FollowerView.check(search) }
+            search.keyPatterns = try await authorizer(caller).get().patterns(within: search.keyPatterns)
+            return search
+        }
+        guard caller.scopes.allow(scope) else { throw forbidden(scope) }
         if let kind = search.filter.kinds.first(where: { !mayList($0) }) { throw forbidden(scope(for: kind)) }
         let granted = caller.grant?.kinds ?? []
-        if search.filter.kinds.isEmpty, !granted.isEmpty || !policy.authorizers.keys.allSatisfy(mayList) {
+        let guarded: [String] = Array(policy.authorizers.keys) + policy.searchAuthorizers.keys
+        if search.filter.kinds.isEmpty, !granted.isEmpty || !guarded.allSatisfy(mayList) {
             search.filter.kinds = Set((granted.isEmpty ? service.kinds : granted).filter(mayList))
             guard !search.filter.kinds.isEmpty else { throw forbidden(.operate) }
         }
-        search.keyPatterns = caller.grant?.keys ?? []
-        search.now = service.virtualTime ?? AuditTrail.now
         return search
     }
 
     func page(_ asked: ActorSearch) async throws(ActorError) -> ActorPage {
-        let search = try restricted(asked)
+        var page = try await fullPage(asked)
+        if isFollower { page.actors = page.actors.map { ($0.address, FollowerView.listed($0.description)) } }
+        return page
+    }
+
+    private func fullPage(_ asked: ActorSearch) async throws(ActorError) -> ActorPage {
+        let search = try await restricted(asked)
         // An unfiltered search by key needs no index, because the actor table is sorted by address.
         if search.isBasic, !search.filter.leavesOut { return try await scan(search) }
         do { return try await result(of: search).page(for: search) } catch  where error.is(.upgradePending) {
@@ -57,7 +74,7 @@ struct SearchAccess {
     }
 
     func counts(_ asked: ActorSearch) async throws(ActorError) -> Payload {
-        let search = try restricted(asked)
+        let search = try await restricted(asked)
         return try await result(of: search).counts(for: search)
     }
 
@@ -82,6 +99,7 @@ struct SearchAccess {
 
     /// The search attributes of the kinds that the caller may list.
     func attributes() throws(ActorError) -> Payload {
+        guard caller.scopes.allow(scope) else { throw forbidden(scope) }
         let schemas = try service.searching.attributeSchemas.filter { mayList($0.key) }
         let kinds: [(String, [JSONMembers])] = schemas.sorted { $0.key < $1.key }.map { kind, schema in
             (kind, schema.attributes.map { ["name": $0.name, "type": $0.type.name, "list": $0.isList] })

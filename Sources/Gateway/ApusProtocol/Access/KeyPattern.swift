@@ -31,10 +31,43 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
         description = text
     }
 
+    /// Parses a pattern as users write it. `org-1/%` stands for both `org-1` and `org-1/*`.
+    ///
+    /// A lone `%` is an invalid escape, so no pattern that earlier releases accepted changes its meaning.
+    package static func parse(_ text: String) -> [KeyPattern]? {
+        guard text.utf8.suffix(2).elementsEqual("/%".utf8) else { return KeyPattern(text).map { [$0] } }
+        let root = String(decoding: text.utf8.dropLast(2), as: UTF8.self)
+        guard let own = KeyPattern(root), let below = KeyPattern(root + "/*") else { return nil }
+        return [own, below]
+    }
+
+    /// Returns the patterns for `root` and all keys below it.
+    package static func subtree(of root: ActorKey) throws(ActorError) -> [KeyPattern] {
+        if let fault = root.fault { throw .badRequest("cannot search under this key: \(fault)") }
+        guard root.description.utf8.count + 2 <= bytesMax else {
+            throw .tooLarge("the percent-encoded key to search under", limit: bytesMax - 2)
+        }
+        return ["\(root)", "\(root)/*"].compactMap { KeyPattern($0) }
+    }
+
+    /// Returns the patterns for the keys that match this pattern, and are `root` or below it.
+    package func narrowed(to root: ActorKey) throws(ActorError) -> [KeyPattern] {
+        let subtree = try Self.subtree(of: root)
+        guard zip(parts, root.parts).allSatisfy({ Self.matches(Array($1.utf8)[...], $0) }) else { return [] }
+        if parts.count <= root.parts.count, matchesRemainingParts { return subtree }
+        guard parts.count >= root.parts.count else { return [] }
+        let rest = description.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
+            .dropFirst(root.parts.count).map { String(decoding: $0, as: UTF8.self) }
+        return KeyPattern((["\(root)"] + rest).joined(separator: "/")).map { [$0] } ?? []
+    }
+
+    private var matchesRemainingParts: Bool {
+        parts.last.map { $0.allSatisfy(\.isEmpty) && $0.count > 1 } ?? false
+    }
+
     /// Matches by bytes, without Unicode normalization, as key equality does.
     package func matches(_ key: ActorKey) -> Bool {
-        let takesRest = parts.last.map { $0.allSatisfy(\.isEmpty) && $0.count > 1 } ?? false
-        guard key.parts.count == parts.count || takesRest && key.parts.count > parts.count else {
+        guard key.parts.count == parts.count || matchesRemainingParts && key.parts.count > parts.count else {
             return false
         }
         return zip(parts, key.parts).allSatisfy { Self.matches(Array($1.utf8)[...], $0) }
