@@ -214,6 +214,8 @@ package protocol ActionDriver: AnyObject, Sendable {
     @concurrent func perform(_ request: BlobRequest, at address: ActorAddress?) async throws -> Payload
     /// Starts to read one of the actor's durable streams. The closure returns the JSON of each event.
     func readStream(_ request: StreamRequest) -> () async throws -> Payload?
+    /// Searches the actors of all partitions.
+    @concurrent func search(_ search: ActorSearch) async throws -> SearchResult
     /// Calls another actor and returns its output as JSON, or nil after the timeout.
     @concurrent func call(_ call: OutgoingCall, within timeout: Duration?) async throws -> [UInt8]?
 }

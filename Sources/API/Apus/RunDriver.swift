@@ -18,6 +18,8 @@ package protocol RunDriver: AnyObject, Sendable {
     /// Reports a problem that would not stall the run. It is nil outside a deploy check.
     var deployCheck: (@Sendable (String) -> Void)? { get }
 
+    /// Searches the actors of all partitions.
+    @concurrent func search(_ search: ActorSearch) async throws -> SearchResult
     @concurrent func step(_ request: StepRequest) async throws -> OperationResult
     /// Waits until the named step could start immediately. Does not wait if the operation `earlier` is
     /// already recorded.

@@ -59,10 +59,37 @@ extension KindReference {
         _ filter: ActorFilter = ActorFilter(), sort: ActorSort = ActorSort(), limit: Int = 100,
         after: String? = nil
     ) async throws -> SearchPage<Definition.State> {
-        var search = ActorSearch(
-            try restrictedToKind(filter, fields: ["state", "run"]), sort: sort, limit: limit)
+        var search = try listing(filter, sort: sort, limit: limit)
         if let after { try search.set("after", to: after) }
-        let document = try await connection.get(search.path)
+        return try Self.page(await connection.get(search.path), of: search)
+    }
+
+    /// Returns the first page of a search, and a new page whenever the result changes.
+    ///
+    /// The client repeats the search every `interval`, or less often if the node is slow, and continues after
+    /// an outage. Cancel the task or leave the loop to stop.
+    ///
+    /// ```swift
+    /// for try await page in client.ticket.watch() { show(page.actors) }
+    /// ```
+    public func watch(
+        _ filter: ActorFilter = ActorFilter(), sort: ActorSort = ActorSort(), limit: Int = 100,
+        every interval: Duration = .seconds(1)
+    ) -> AsyncThrowingStream<SearchPage<Definition.State>, any Error> {
+        let poller = SearchPoller(connection, interval: interval)
+        return AsyncThrowingStream(unfolding: {
+            let search = try listing(filter, sort: sort, limit: limit)
+            return try await poller.nextChange(at: search.path).map { try Self.page($0, of: search) }
+        })
+    }
+
+    private func listing(_ filter: ActorFilter, sort: ActorSort, limit: Int) throws -> ActorSearch {
+        ActorSearch(try restrictedToKind(filter, fields: ["state", "run"]), sort: sort, limit: limit)
+    }
+
+    private static func page(
+        _ document: [UInt8], of search: ActorSearch
+    ) throws -> SearchPage<Definition.State> {
         let page = try JSONDecoder().decode(RunsDocument<Run>.self, from: Data(document))
         try page.confirm(search)
         let actors = zip(page.actors, try ActorPage(Payload(document)).actors).map { listed, actor in
@@ -120,23 +147,5 @@ private struct ListedState<State: Decodable>: Decodable { var state: State }
 extension JSONValue {
     fileprivate var text: String {
         if case .large(let number) = self { "\(number)" } else { string ?? Payload(encoding: self).text }
-    }
-}
-
-extension AttributeCondition {
-    /// Creates a condition that an attribute equals a value.
-    public init(_ name: String, _ value: some SearchValue) { self.init(name, .equal, value) }
-
-    /// Creates a condition that an attribute equals the raw value of an enumeration.
-    @_disfavoredOverload
-    public init<Value: RawRepresentable>(_ name: String, _ value: Value) where Value.RawValue: SearchValue {
-        self.init(name, .equal, value.rawValue)
-    }
-
-    /// Creates a condition that compares an attribute with a value.
-    public init<Value: SearchValue>(_ name: String, _ comparison: Comparison, _ value: Value) {
-        // The node rejects a value that cannot be indexed, such as NaN.
-        let content = value is any BinaryInteger ? nil : Value.searchEncoding.content(value)
-        self.init(name: name, comparison, text: content?.text ?? "\(value)")
     }
 }

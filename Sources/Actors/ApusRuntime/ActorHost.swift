@@ -78,6 +78,7 @@ package final class ActorHost: ActorService {
                 self?.stateUpdates?.yield(partition)
             }
             shard.partitions.requestBackfill = { [weak self] in self?.backfill?.yield($0) }
+            shard.courier.service = { [weak self] in self?.router() ?? self }
             shard.ask = { [weak self] request, reply in
                 guard let self else { return reply(.failure(.stopping)) }
                 (router() ?? self).submit(request, reply: reply)

@@ -10,6 +10,12 @@ const conditions = [
   "createdBefore", "parent", "q",
 ]
 
+/**
+ * The errors of requests that ran out of time without a final response.
+ * @type {WeakSet<object>}
+ */
+const outages = new WeakSet()
+
 /** Finds, counts and manages many actors through the HTTP API. */
 export class Search {
   #nodes
@@ -57,6 +63,44 @@ export class Search {
       yield* page.actors
       after = page.next
     } while (after !== undefined)
+  }
+
+  /**
+   * @param {Filter} [filter]
+   * @param {import("../types/index.js").WatchOptions} [options]
+   */
+  async *watch(filter = {}, { intervalMs = 1000, ...options } = {}) {
+    const { clock } = this.#world
+    const { signal } = options
+    const isOver = () => signal?.aborted || this.#client.status === "closed"
+    let last
+    while (!isOver()) {
+      const start = clock.now()
+      let page
+      try {
+        page = await this.list(filter, options)
+      } catch (error) {
+        if (isOver()) return
+        // Report a failure of the first search, which may mean that the URL is wrong.
+        if (last === undefined || !outages.has(/** @type {object} */ (error))) throw error
+      }
+      // Watchers slow down with the node, so that they cannot keep it overloaded.
+      const pause = Math.max(intervalMs, Math.min(4 * (clock.now() - start), 5000))
+      if (page && format(page) !== last) {
+        last = format(page)
+        yield page
+      }
+      if (isOver()) return
+      await new Promise(resolve => {
+        const resume = () => {
+          cancel()
+          signal?.removeEventListener("abort", resume)
+          resolve(undefined)
+        }
+        const cancel = clock.after(pause, resume)
+        signal?.addEventListener("abort", resume)
+      })
+    }
   }
 
   /**
@@ -110,7 +154,10 @@ export class Search {
     const stop = new AbortController()
     const abort = () => stop.abort(signal?.reason)
     let failure = clientError("timed_out", `no response within ${timeoutMs} ms`)
-    const cancelTimeout = clock.after(timeoutMs, () => stop.abort(failure))
+    const cancelTimeout = clock.after(timeoutMs, () => {
+      outages.add(failure)
+      stop.abort(failure)
+    })
     signal?.addEventListener("abort", abort)
     if (signal?.aborted) abort()
     try {

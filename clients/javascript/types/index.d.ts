@@ -167,6 +167,11 @@ export interface Page<State = any> {
 
 export type Grouping = "kind" | "status" | "step" | "errorType" | "error" | `attr.${string}`
 
+export interface WatchOptions extends ListOptions {
+  /** The minimum pause between two searches. The default is 1,000. */
+  intervalMs?: number
+}
+
 export interface CountOptions extends Limits {
   group?: Grouping | readonly Grouping[]
   /** The maximum number of groups, from 1 to 1,000. The default is 100. */
@@ -216,6 +221,10 @@ export interface Actors<Registry = any> {
   all<Name extends KindName<Registry>>(
     filter?: Filter<Name>, options?: ListOptions,
   ): AsyncGenerator<Description<Part<KindOf<Registry, Name>, "state">>, void>
+  /** Yields the first page, and a new page whenever it changes, until `signal` aborts or the client closes. */
+  watch<Name extends KindName<Registry>>(
+    filter?: Filter<Name>, options?: WatchOptions,
+  ): AsyncGenerator<Page<Part<KindOf<Registry, Name>, "state">>, void>
   count(filter?: Filter<KindName<Registry>>, options?: CountOptions): Promise<Counts>
   /** Applies a management command, such as `recover`, to all matching actors. Needs the `operate` scope. */
   command(command: string, filter: Filter<KindName<Registry>>, options?: BulkOptions): Promise<BulkReport>

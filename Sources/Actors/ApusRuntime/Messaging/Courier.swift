@@ -1,5 +1,6 @@
 import ApusActorCore
 import ApusBase
+import ApusProtocol
 
 /// Sends messages to a partition that another node owns.
 package protocol PartitionCarrier: Sendable {
@@ -11,6 +12,8 @@ package protocol PartitionCarrier: Sendable {
 /// Schedules the outboxes of a shard, and connects them to other partitions.
 final class Courier {
     var carry: (MessageBatch, @escaping @Sendable (BatchResult) -> Void) -> Void = { $1(.unavailable) }
+    /// Returns the service that reaches all partitions; nil once the host is gone.
+    var service: () -> (any ActorService)? = { nil }
     /// Partitions that may have unacknowledged messages.
     var busy: Set<PartitionID> = []
     /// Partitions that may have messages to send in this round.

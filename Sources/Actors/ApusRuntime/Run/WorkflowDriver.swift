@@ -24,6 +24,11 @@ final class WorkflowDriver: RunDriver {
     var deployCheck: (@Sendable (String) -> Void)? { run.host.replayCheck?.add }
     private var scopes: ScopeRunner { ScopeRunner(run: run) }
 
+    @concurrent func search(_ search: ActorSearch) async throws -> SearchResult {
+        guard let shard = (run.host as? LiveActor)?.shard else { throw ActorError.internalError }
+        return try await shard.search(search)
+    }
+
     func historyTime(in branch: Node) -> Timestamp {
         Timestamp(rawValue: run.state.positions.position(of: branch).time)
     }

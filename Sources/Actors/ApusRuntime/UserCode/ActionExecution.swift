@@ -159,6 +159,10 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         return output.bytes
     }
 
+    @concurrent func search(_ search: ActorSearch) async throws -> SearchResult {
+        try await actor.shard.search(search)
+    }
+
     // MARK: User code
 
     var blamedActor: any UserCode { actor }

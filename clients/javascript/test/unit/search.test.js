@@ -58,3 +58,23 @@ test("a bulk command repeats a page at the next node with the same key", async (
   assert.equal(new Set(requests.map(request => request.headers["idempotency-key"])).size, 1)
   assert.equal(requests[2].url.searchParams.get("after"), "a/1")
 })
+
+test("a watch yields only changed pages, outlasts an outage, and ends at a rejection", async () => {
+  /** @type {(key: string) => [number, any]} */
+  const page = key => [200, { actors: [{ kind: "a", key: [key] }], more: false }]
+  const forbidden = { error: { group: "access", code: "forbidden", message: "revoked" } }
+  const { actors } = clientWith(page("1"), page("1"), [503, {}], [503, {}], page("2"), [403, forbidden])
+  const pages = actors.watch({ kind: "a" }, { intervalMs: 1, timeoutMs: 1 })
+  for (const key of ["1", "2"]) assert.deepEqual((await pages.next()).value?.actors[0].key, [key])
+  await assert.rejects(pages.next(), /revoked/)
+})
+
+test("a signal ends a watch during its pause", async () => {
+  const { actors } = clientWith([200, { actors: [], more: false }])
+  const stop = new AbortController()
+  const pages = actors.watch({ kind: "a" }, { intervalMs: 1e9, signal: stop.signal })
+  await pages.next()
+  const next = pages.next()
+  stop.abort()
+  assert.equal((await next).done, true)
+})

@@ -1,0 +1,33 @@
+import ApusProtocol
+import ApusTransport
+
+/// Repeats a search until its response changes.
+actor SearchPoller {
+    private let connection: ApusConnection
+    private let interval: Duration
+    private var pause: Duration = .zero
+    private var last: [UInt8]?
+
+    init(_ connection: ApusConnection, interval: Duration) {
+        (self.connection, self.interval) = (connection, interval)
+    }
+
+    /// Returns the next response that differs from the previous one; nil if the task is cancelled.
+    func nextChange(at path: String) async throws -> [UInt8]? {
+        while (try? await Task.sleep(for: pause)) != nil {
+            let start = ContinuousClock.now
+            // Watchers slow down with the node, so that they cannot keep it overloaded.
+            defer { pause = max(interval, min(start.duration(to: .now) * 4, .seconds(5))) }
+            do {
+                let document = try await connection.get(path)
+                if exchange(&last, with: document) != document { return document }
+            } catch {
+                let rejection = error as? ActorError ?? (error as? ClientError)?.wrappedError
+                let isOutage = error as? ClientError == .timedOut || rejection?.isTransient == true
+                // Report a failure of the first search, which may mean that the URL is wrong.
+                guard Task.isCancelled || isOutage && last != nil else { throw error }
+            }
+        }
+        return nil
+    }
+}
