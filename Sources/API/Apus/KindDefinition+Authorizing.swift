@@ -28,7 +28,9 @@ extension KindDefinition {
         guard output == NoAuthorization.self else {
             return output != SearchPermission.self && output != SearchPermission?.self
         }
-        return TypeMember.all(of: definition).contains { $0.mentions(["SearchPermission"]) }
+        return TypeMember.all(of: definition).contains {
+            $0.name.lowercased().hasPrefix("authori") && $0.mentions(["SearchPermission"])
+        }
     }
 
     var searchWarnings: [String] {

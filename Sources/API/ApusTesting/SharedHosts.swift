@@ -77,6 +77,7 @@ final class SharedHosts: ActorService {
             kinds: definitions, store: store, clock: clock, settings: .forTests, carrier: carrier,
             logger: logger
         ) { _ in }
+        host.setRouter(self)
         state.withLock { $0.nodes[number] = Node(store: store, host: host) }
         for partition in partitions { store.take(PartitionID(partition), epoch) }
     }

@@ -33,6 +33,14 @@ private struct Delegating: Clerk {
     func mayDecide(on use: ToolUse, caller: RequestContext?) async throws -> Bool { mayDecide(on: use) }
     func mayDecide(on: ToolUse) -> Bool { true }
 }
+private struct Expiring: Clerk { let retention: RetentionPolicy = RetentionPolicy(idle: .days(1)) }
+private struct Impatient: Clerk {
+    let retention: RetentionPolicy = RetentionPolicy(idle: .days(1), deletesAwaitingApproval: true)
+}
+private struct ExpiringDesk: Registry {
+    let expiring: Expiring = Expiring()
+    let impatient: Impatient = Impatient()
+}
 private struct Desk<Kind: Clerk>: Registry { let clerk: Kind = Kind() }
 
 @Suite("Signatures of mayDecide")
@@ -61,5 +69,24 @@ struct MayDecideTests {
         #expect(try await outcome(Throwing.self) == "closed")
         #expect(try await outcome(NoResult.self) == "closed")
         #expect(try await outcome(WrongTypes.self) == "near miss")
+    }
+}
+
+@Suite("Retention of chats")
+struct ChatRetentionTests {
+    @Test("A chat that awaits an approval expires only if its policy says so")
+    func pendingApprovalPreventsExpiry() async throws {
+        let node = try await TestNode(ExpiringDesk(), timeout: .seconds(60))
+        let chat = node.client.expiring("a")
+        try await chat.prompt(Prompt("Pay"))
+        try await node.client.impatient("a").prompt(Prompt("Pay"))
+        try await node.settle()
+        for _ in 0..<2 { try await node.advance(by: .days(2)) }
+        #expect(try await node.client.impatient.count() == 0)
+        let id = try #require(try await chat.transcript(nil).first?.toolUses.first?.id)
+        try await chat.approve(Approval(id: id, approved: true))
+        try await node.settle()
+        try await node.advance(by: .days(2))
+        #expect(try await node.client.expiring.count() == 0)
     }
 }

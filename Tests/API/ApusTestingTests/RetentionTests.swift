@@ -7,7 +7,11 @@ import Testing
 private struct Job: DurableActor {
     enum Input: String, Codable { case complete, fail, wait, waitWithTimeout, awaitSleeper, sleep }
     struct State: DurableState { var refusesDestruction = false }
-    struct Queues: Declarations { let signals = Queue<Int>() }
+    struct Queues: Declarations {
+        let signals = Queue<Int>()
+        let perishable = Queue<Int>(retention: .days(5))
+        let rerouted = Queue<Int>()
+    }
     struct Actions: Declarations {
         let read = Query<Bool> { $0.state.refusesDestruction }
         let refuse = Action<Bool, NoOutput> { turn, refuses in turn.state.refusesDestruction = refuses }
@@ -18,6 +22,21 @@ private struct Job: DurableActor {
     }
 
     var retention: RetentionPolicy
+    var webhooks: [Webhook<Self>] {
+        [hook("signals", \.signals), hook("perishable", \.perishable), hook("rerouted", \.rerouted)]
+    }
+
+    private func hook(_ name: String, _ queue: any KeyPath<Queues, Queue<Int>> & Sendable) -> Webhook<Self> {
+        Webhook(name, to: queue, signature: .github(secrets: ["s"])) { _ in
+            WebhookMessage(1, key: [name], eventID: "1")
+        }
+    }
+
+    func onUnreadMessages(_ turn: inout Turn<Self>, _ messages: inout UnreadMessages<Self>) throws {
+        for _ in try messages.take(from: \.rerouted) {
+            turn.send("event", to: \.names, of: \Office.archive, "all")
+        }
+    }
 
     func onDestroy(_ turn: inout Turn<Self>) throws {
         if turn.state.refusesDestruction { throw ActorError("busy", "not now") }
@@ -85,6 +104,33 @@ extension TestNode<Office> {
 }
 
 struct RetentionTests {
+    @Test("Requests do not extend a period that counts from the end of the run", arguments: [10, 50])
+    func periodFromTheEndOfTheRunIgnoresRequests(secondsBetweenRequests: Int) async throws {
+        let node = try await TestNode(Office(RetentionPolicy(completed: .seconds(95), from: .endOfRun)))
+        try await node.start(.complete)
+        try await node.client.job("refusing").refuse(true)
+        for elapsed in stride(from: secondsBetweenRequests, through: 100, by: secondsBetweenRequests) {
+            for key in ["complete", "refusing"] { _ = try await node.client.job(key).read() }
+            let expired = try await node.expired(after: .seconds(secondsBetweenRequests))
+            #expect(expired == (elapsed < 95 ? [] : ["complete"]))
+        }
+        try await node.client.job("refusing").refuse(false)
+        #expect(try await node.expired(after: .seconds(100)) == ["complete", "refusing"])
+    }
+
+    @Test("An unread webhook event keeps its actor until it is taken or outlives its queue's retention")
+    func unreadWebhookEventKeepsItsActor() async throws {
+        let node = try await TestNode(Office(RetentionPolicy(completed: .days(1))))
+        for name in ["signals", "perishable", "rerouted"] {
+            try await node.client.job(name).create()
+            try await node.settle()
+            for _ in 0..<2 { try await node.sendWebhook(name, of: \.job, body: "") }
+        }
+        #expect(try await node.expired(after: .days(2)) == ["event", "rerouted"])
+        node.crash()
+        #expect(try await node.expired(after: .days(9)) == ["event", "perishable", "rerouted"])
+    }
+
     @Test("Each outcome is deleted after its own period")
     func eachOutcomeIsDeletedAfterItsOwnPeriod() async throws {
         let policy = RetentionPolicy(completed: .days(1), failed: .days(3), cancelled: .days(2))

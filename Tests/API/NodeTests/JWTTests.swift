@@ -58,7 +58,7 @@ struct JWTTests {
 
     private static func issuer(_ keys: JWTIssuer.Keys, algorithms: [String] = []) -> JWTIssuer {
         var issuer = JWTIssuer(keys, issuer: "https://login.example/", audience: "shop")
-        (issuer.scopes, issuer.keyPatterns, issuer.algorithms) = ([.call, .follow], ["{sub}"], algorithms)
+        (issuer.scopes, issuer.keyPatterns, issuer.algorithms) = ([.call, .follow], ["{sub}/%"], algorithms)
         return issuer
     }
 
@@ -121,6 +121,7 @@ struct JWTTests {
             ("no role", "ann/actions/who", 403), ("one action", "shared/actions/who", 200),
             ("one action", "ann/actions/who", 403), ("one action", "shared/actions/count", 403),
             ("one action", "shared/await", 403), ("RS256", "ann/cancel", 403),
+            ("RS256", "ann,1/actions/who", 200), ("RS256", "anna/actions/who", 403),
         ]
         try await withNode { node, fixtures in
             for (name, path, status) in cases {

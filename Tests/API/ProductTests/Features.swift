@@ -8,6 +8,7 @@ enum Features {
         ChildRuns.self, Effects.self, Management.self, Backups.self, SecureClients.self, Tokens.self,
         Users.self, Time.self,
         Hibernation.self,
+        Cooperation.self,
         Searches.self, Expiry.self, Crashes.self, Deployments.self, Streams.self, Connections.self,
         StreamedCalls.self,
         CodeChanges.self,

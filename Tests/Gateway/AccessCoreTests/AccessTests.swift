@@ -35,6 +35,22 @@ struct AccessTests {
         arguments: ["", "a/b/c/d/e/f/g/h/i", "%", "%zz", String(repeating: "x", count: 600)])
     func invalidPatternsAreRejected(text: String) { #expect(KeyPattern(text) == nil) }
 
+    @Test("A narrowed pattern matches exactly the original's keys at and below the root")
+    func narrowedPatternIsTheIntersection() throws {
+        let parts: [String] = ["a", "ab", "*", "a/b"]
+        let pairs: [[String]] = parts.flatMap { first in parts.map { [first, $0] } }
+        let lists: [[String]] = parts.map { [$0] } + pairs + pairs.map { $0 + ["a"] }
+        let keys = try lists.map { try ActorKey($0) }
+        for text in ["*", "a", "a*", "a/*", "*/a", "a*/*/a", "a/ab/*", "%2A/**"] {
+            let pattern = try #require(KeyPattern(text))
+            for root in keys {
+                let narrowed = try pattern.narrowed(to: root)
+                let found = keys.filter { key in narrowed.contains { $0.matches(key) } }
+                #expect(found == keys.filter { $0.parts.starts(with: root.parts) && pattern.matches($0) })
+            }
+        }
+    }
+
     @Test("A token grants only its permissions")
     func aTokenGrantsOnlyItsPermissions() throws {
         var limited = grant(1, name: "shop")

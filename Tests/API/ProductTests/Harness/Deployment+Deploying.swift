@@ -4,6 +4,8 @@ import Apus
 struct ChangedProgram: Registry {
     let subject: Subject
     let ticket = Ticket()
+    let complaint: Complaint = Complaint()
+    let notepad: Notepad = Notepad()
     let helpdesk = Helpdesk()
     let folder: ChangedDossier = ChangedDossier()
     let purse: Purse<Cents> = Purse()

@@ -5,6 +5,8 @@ import Foundation
 struct Program: Registry {
     let subject: Subject
     let ticket = Ticket()
+    let complaint: Complaint = Complaint()
+    let notepad: Notepad = Notepad()
     let helpdesk = Helpdesk()
     let dossier: Dossier = Dossier()
     let memo: Dossier = Dossier()

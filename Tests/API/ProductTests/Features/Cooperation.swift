@@ -1,0 +1,140 @@
+import Apus
+import ApusBase
+import ApusCLI
+import NIOHTTP1
+
+/// An actor of one team. Its run never reads its webhook events, so that their queue overflows.
+struct Complaint: DurableActor {
+    static let period: Duration = .seconds(40)
+
+    struct Queues: Declarations {
+        let mail: Queue<Int> = Queue(capacity: 1)
+        let close: Queue<Bool> = Queue()
+    }
+    struct Actions: Declarations {
+        let note: Action<Int, NoOutput> = .init { turn, id in
+            turn.call(\Program.notepad, turn.key) { $0.add(id) }
+        }
+        let countNotepads: AsyncAction<NoInput, Int> = .init { context in
+            try await context.index(of: \Program.notepad, under: context.key).count()
+        }
+    }
+
+    let options: ActorOptions = ActorOptions(creation: .explicit)
+    let retention: RetentionPolicy = RetentionPolicy(completed: period, from: .endOfRun)
+    let webhooks: [Webhook<Self>] = [
+        Webhook("mail", to: \.mail, signature: .custom { _ in true }) { request in
+            let id = try request.decode(Int.self)
+            return WebhookMessage(id, key: try ActorKey(["1", "c"]), eventID: "\(id)")
+        }
+    ]
+
+    func authorize(_ caller: Caller, _ request: AccessRequest) -> Bool { false }
+    func authorizeSearch(_ caller: Caller) -> SearchPermission {
+        caller.claims?.integer("team").map { .keys(under: "\($0)") } ?? .denied
+    }
+
+    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) { turn.create(\Program.notepad, turn.key) }
+    func onDestroy(_ turn: inout Turn<Self>) { turn.destroy(\Program.notepad, turn.key) }
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        _ = try await workflow.next("close", from: \.close)
+    }
+}
+
+/// An actor that exists exactly as long as the complaint with the same key.
+struct Notepad: DurableActor {
+    struct State: DurableState { var notes: [Int] = [] }
+    struct Actions: Declarations {
+        let add: Action<Int, NoOutput> = .init(access: .internal) { turn, id in turn.state.notes.append(id) }
+    }
+
+    let options: ActorOptions = ActorOptions(creation: .explicit)
+}
+
+/// Calls from turns, explicit creation, users' searches, and webhooks to a full queue or an ended run.
+struct Cooperation: Feature {
+    enum Operation: Codable { case create, note(Int), mail(Int), close, destroy, search }
+
+    private struct Model {
+        var notes: [Int] = []
+        var events: Int = 0
+        var isClosed: Bool = false
+    }
+
+    private static let path: String = "/v2/actors/complaint/1,c"
+    private static let notepad: String = "/v2/actors/notepad/1,c"
+
+    /// The expected complaint; nil if it does not exist.
+    private var model: Model?
+    private var isInUse: Bool = false
+
+    static var targets: [String] { [ActorKeys.deployment] }
+    /// Sends one event to a full queue, and one to an ended run.
+    static var closing: [Operation] { [.mail(-1), .mail(-2), .close, .mail(-3)] }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let id = dice.id()
+        return dice.pick([
+            .create, .create, .note(id), .note(id), .mail(id), .mail(id), .close, .destroy, .search,
+        ])
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        let world = actor.world
+        isInUse = true
+        let response: Response
+        switch operation {
+        case .create:
+            response = try await world.send(.PUT, Self.path)
+            model = model ?? Model()
+        case .mail(let id):
+            response = try await world.send(.POST, "/webhooks/complaint/mail", "\(id)", token: "none")
+            model = model ?? Model()
+            model?.events += 1
+        case .note(let id):
+            response = try await world.send(.POST, Self.path + "/actions/note", "\(id)")
+            model?.notes.append(id)
+            let direct = try await world.send(.POST, Self.notepad + "/actions/add", "0")
+            try verify(direct.status == 403, "no client calls an internal action", "\(direct)")
+        case .close:
+            guard model?.isClosed != true else { return }
+            response = try await world.send(.POST, Self.path + "/queues/close", #"{"body":true}"#)
+        case .destroy: response = try await world.send(.DELETE, Self.path)
+        case .search:
+            response = try await world.send(.POST, Self.path + "/actions/countNotepads")
+            try verify(
+                model == nil || response.body["output"]?.integer == 1, "an actor can search", "\(response)")
+            try await searchAsUsers(world)
+        }
+        try verify(
+            model == nil ? response.status == 404 : response.isSuccess,
+            "only a creation or an event creates the actor", "\(response)")
+        if case .destroy = operation { model = nil }
+        guard case .close = operation, model != nil else { return }
+        try await actor.deployment.settle()
+        try await actor.deployment.advance(by: Complaint.period + .seconds(70))
+        if model?.events == 0 { model = nil } else { model?.isClosed = true }
+    }
+
+    private func searchAsUsers(_ world: World) async throws {
+        for team in [1, 2] {
+            let page = try await world.get("/actors?kind=complaint", token: Users.token(for: team))
+            try verify(
+                page.body["actors"]?.array?.count == (team == 1 && model != nil ? 1 : 0),
+                "users find exactly the actors of their team", "\(page)")
+        }
+    }
+
+    func check(_ actor: TestActor) async throws {
+        guard isInUse else { return }
+        let (complaint, notepad) = (
+            try await actor.world.get(Self.path), try await actor.world.get(Self.notepad)
+        )
+        let events: Int? = complaint.isSuccess ? complaint.body["queues"]?["mail"]?.integer ?? 0 : nil
+        try verify(events == model?.events, "an actor expires only without unread events", "\(complaint)")
+        try verify(
+            notepad.body["state"]?["notes"]?.array?.compactMap(\.integer) == model?.notes,
+            "a turn's calls take effect once and in order", "\(notepad)")
+    }
+}

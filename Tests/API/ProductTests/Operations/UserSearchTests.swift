@@ -1,0 +1,77 @@
+import Apus
+import ApusCLI
+import NIOHTTP1
+import Testing
+
+private struct Shared: DurableActor {
+    struct State: DurableState { var level: Int = 1 }
+    struct SearchAttributes: Declarations { let level: SearchAttribute = .init { $0.level } }
+
+    func authorizeSearch(_ caller: Caller) async throws -> SearchPermission {
+        .keys(underAnyOf: caller.name == "nobody" ? [] : ["a"])
+    }
+}
+private struct Guarded: DurableActor {
+    func authorize(_ caller: Caller, _ request: AccessRequest) -> Bool { true }
+}
+private struct Mistaken: DurableActor { func authorizeSearch(_ caller: Caller) -> Bool { true } }
+private struct Plain: DurableActor {}
+private struct Tenants: Registry {
+    let shared: Shared = Shared()
+    let guarded: Guarded = Guarded()
+    let mistaken: Mistaken = Mistaken()
+    let plain: Plain = Plain()
+    let notepad: Notepad = Notepad()
+}
+
+@Suite("Searches by users", .timeLimit(.minutes(5)))
+struct UserSearchTests {
+    /// A token's permissions, a query, and the keys that it finds or nil for a rejection.
+    private static let cases: [(grant: String, query: String, keys: [String]?)] = [
+        (#""may":["follow"]"#, "kind=shared&attr.level=1", ["a", "a,1", "a,2"]),
+        (#""may":["read"]"#, "kind=shared", ["a", "a,1", "a,2"]),
+        (#""may":["read"]"#, "kind=shared&prefix=ab", []),
+        (#""may":["read"],"keys":["*/1"]"#, "kind=shared", ["a,1"]),
+        (#""may":["read"],"keys":["ab/%"]"#, "kind=shared", nil),
+        (#""may":["read"],"kinds":["plain"]"#, "kind=shared", nil),
+        (#""may":["read"],"name":"nobody""#, "kind=shared", nil),
+        (#""may":["operate"],"name":"nobody""#, "kind=shared", ["a", "a,1", "a,2", "ab,1"]),
+        (#""may":["call"]"#, "kind=shared", nil), (#""may":["follow"]"#, "kind=shared&error=x", nil),
+        (#""may":["follow"]"#, "kind=plain", nil), (#""may":["follow"]"#, "limit=9", nil),
+        (#""may":["read"]"#, "kind=guarded", nil), (#""may":["read"]"#, "kind=mistaken", nil),
+        (#""may":["read"]"#, "kind=shared&kind=plain", nil), (#""may":["read"]"#, "limit=9", ["p", "p,1"]),
+        (#""may":["read"],"keys":["p/%"]"#, "kind=plain", ["p", "p,1"]),
+        (#""may":["read"],"keys":["p/*","p/**"]"#, "kind=plain", ["p,1"]),
+    ]
+
+    @Test("A search needs the permission of both the token and the kind")
+    func searchNeedsThePermissionOfTheTokenAndTheKind() async throws {
+        let deployment = try Deployment(nodes: 1, idleTimeout: .seconds(10))
+        deployment.registry = Tenants()
+        do {
+            try await deployment.bootstrap()
+            try await check(World(deployment, isReference: false))
+        } catch { Issue.record(error) }
+        await deployment.remove()
+    }
+
+    private func check(_ world: World) async throws {
+        for actor in ["shared/a", "shared/a,1", "shared/a,2", "shared/ab,1", "plain/p", "plain/p,1"] {
+            #expect(try await world.send(.PUT, "/v2/actors/" + actor).isSuccess)
+        }
+        for (grant, query, keys) in Self.cases {
+            let token = try await world.createToken("{\(grant)}").secret
+            let page = try await world.get("/actors?" + query, token: token)
+            let actors = page.body["actors"]?.array
+            let found: [String]? = actors?.compactMap {
+                $0["key"]?.array?.compactMap(\.string).joined(separator: ",")
+            }
+            #expect(found == keys && page.status == (keys == nil ? 403 : 200), "\(grant) \(query)")
+            for actor in actors ?? [] { #expect((actor["queues"] == nil) == grant.contains("follow")) }
+            let count = try await world.get("/actors/count?" + query, token: token).body["count"]?.integer
+            #expect(count == keys?.count, "\(grant) \(query)")
+        }
+        let schema = try await world.get("/openapi.json").description
+        #expect(schema.contains("notepad") && !schema.contains("actions/add"))
+    }
+}
