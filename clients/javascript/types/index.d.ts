@@ -221,7 +221,7 @@ export interface Actors<Registry = any> {
   all<Name extends KindName<Registry>>(
     filter?: Filter<Name>, options?: ListOptions,
   ): AsyncGenerator<Description<Part<KindOf<Registry, Name>, "state">>, void>
-  /** Yields the first page, and a new page whenever it changes, until `signal` aborts or the client closes. */
+  /** Yields the first page at once and after each change, until `signal` aborts or the client closes. */
   watch<Name extends KindName<Registry>>(
     filter?: Filter<Name>, options?: WatchOptions,
   ): AsyncGenerator<Page<Part<KindOf<Registry, Name>, "state">>, void>

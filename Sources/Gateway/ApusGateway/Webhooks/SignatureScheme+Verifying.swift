@@ -54,7 +54,7 @@ extension SignatureScheme {
         }
     }
 
-    /// Whether the body is the form with which Slack tests a command URL's certificate. Slack does not sign it.
+    /// Whether the body is the unsigned form with which Slack tests a command URL's certificate.
     func isCertificateCheck(_ body: [UInt8]) -> Bool {
         // The text in a JSON event can contain the same characters as the form's field.
         guard case .slack = format, body.count <= 1_024, !body.contains(UInt8(ascii: "\"")) else {
