@@ -57,6 +57,9 @@ static const unsigned char apus_address_js[] = {
 static const unsigned char apus_atlas_js[] = {
 #embed "pages/inspector/apus/atlas.js"
 };
+static const unsigned char apus_blobs_js[] = {
+#embed "pages/inspector/apus/blobs.js"
+};
 static const unsigned char apus_changes_js[] = {
 #embed "pages/inspector/apus/changes.js"
 };
@@ -267,6 +270,7 @@ static const struct apus_page pages[] = {
     PAGE("/inspector/apus/actor.js", SCRIPT, apus_actor_js),
     PAGE("/inspector/apus/address.js", SCRIPT, apus_address_js),
     PAGE("/inspector/apus/atlas.js", SCRIPT, apus_atlas_js),
+    PAGE("/inspector/apus/blobs.js", SCRIPT, apus_blobs_js),
     PAGE("/inspector/apus/changes.js", SCRIPT, apus_changes_js),
     PAGE("/inspector/apus/chat.js", SCRIPT, apus_chat_js),
     PAGE("/inspector/apus/client.js", SCRIPT, apus_client_js),

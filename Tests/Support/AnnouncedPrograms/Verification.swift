@@ -6,6 +6,9 @@ import ExampleActors
 
 /// An account with a ledger of all balance changes. Only account creation adds money to the system.
 public struct VerifyAccount: DurableActor {
+    /// The tests of the JavaScript client upload blobs to this kind.
+    public let options: ActorOptions = ActorOptions(uploadBytesMax: 1 << 30)
+
     /// The opening balance.
     public static let opening = 100
 

@@ -1,4 +1,5 @@
 import { byteCount, isText } from "./address.js"
+import { Blobs } from "./blobs.js"
 import { ApusError } from "./errors.js"
 import { format } from "./json.js"
 
@@ -21,6 +22,8 @@ export const complaint = (actor, event) => error => console.error(`${actor}, eve
 export class Actor {
   #address
   #client
+  /** @type {Blobs | undefined} */
+  #blobs
 
   /** @param {import("./address.js").Address} address @param {import("./client.js").Client} client */
   constructor(address, client) {
@@ -34,6 +37,12 @@ export class Actor {
 
   get key() {
     return this.#address.key
+  }
+
+  /** @returns {Blobs} */
+  get blobs() {
+    this.#blobs ??= new Blobs(this, this.#client)
+    return this.#blobs
   }
 
   toString() {

@@ -26,6 +26,7 @@ export class Client {
   #listeners = { status: new Set(), online: new Set() }
   #connections
   #dispatcher
+  #seeds
   #world
   /** By the JSON of their addresses. @type {Map<string, Observation>} */
   #observations = new Map()
@@ -48,6 +49,7 @@ export class Client {
    */
   constructor(nodes, { timeoutMs = settings.timeout, direct, token, WebSocket, world } = {}) {
     const seeds = nodeURLs(nodes)
+    this.#seeds = seeds
     this.#world = {
       clock: new Clock(), random: Math.random, settings, fetch: globalThis.fetch,
       WebSocket: WebSocket ?? globalThis.WebSocket, getToken: () => typeof token === "function" ? token() : token,
@@ -168,6 +170,19 @@ export class Client {
   session(address, options) {
     const host = { world: this.#world, open: this.#sessions, isConnected: () => this.#status === "connected" }
     return new ActorSession(new Actor(address, this), options, host)
+  }
+
+  /**
+   * For `Blobs`: returns the URL of a path at a connected node, with the token as a parameter.
+   * @param {string} path
+   * @returns {Promise<string>}
+   */
+  async authorizedURL(path) {
+    const node = this.#connections.usable[0]?.place.url ?? this.#seeds[0]
+    const url = new URL(node.http.replace(/\/connect$/, "") + path)
+    const token = await this.#world.getToken?.()
+    if (token) url.searchParams.set("access_token", token)
+    return url.href
   }
 
   /** For `Actor`. @param {Actor} actor */

@@ -460,6 +460,8 @@ export interface Actor<Type = any> {
   openConnection(options?: ConnectionOptions<Type>): Connection<Type>
   /** Opens the conversation of an actor that runs an agent. */
   openChat(): Chat
+  /** The actor's files. */
+  readonly blobs: Blobs
   /** Creates the actor and returns true. If the actor exists, ignores the input and returns false. */
   create(input?: Part<Type, "input">, limits?: Limits): Promise<boolean>
   /** Waits for the run to end, and returns its result. There is no timeout by default. */
@@ -646,3 +648,39 @@ export class ApusError extends Error {
 export function createClient<Registry = any>(
   nodes?: string | URL | readonly (string | URL)[], options?: ClientOptions,
 ): Client<Registry>
+
+/** A reference to an immutable file that an actor stores. It is the JSON form of Swift's `Blob`. */
+export interface BlobReference {
+  id: string
+  kind: string
+  key: readonly string[]
+  size: number
+  contentType: string
+  name?: string | null
+}
+
+export type BlobContent =
+  Blob | string | ArrayBuffer | ArrayBufferView | ReadableStream<Uint8Array> | AsyncIterable<Uint8Array>
+
+export interface StoreOptions extends Limits {
+  /** The default is the name of a `File`. */
+  name?: string
+  /** The default is the type of a `File` or `Blob`. */
+  contentType?: string
+  /** Receives the number of bytes that are stored so far. */
+  onProgress?: (bytes: number) => void
+}
+
+/** The blobs of an actor. Transfers continue after a lost connection, and `timeoutMs` applies to each part. */
+export interface Blobs {
+  /** Uploads a new blob. The kind must set `uploadBytesMax`. */
+  store(content: BlobContent, options?: StoreOptions): Promise<BlobReference>
+  /** Reads a blob of any actor, from the offset `start` up to but excluding `end`. */
+  read(blob: BlobReference, options?: Limits & { start?: number, end?: number }): ReadableStream<Uint8Array>
+  /** Returns a URL for an image or a link. It contains the client's token. */
+  url(blob: BlobReference, options?: { download?: boolean }): Promise<string>
+  /** Needs the `read` scope. */
+  list(limits?: Limits): Promise<BlobReference[]>
+  /** Needs the `operate` scope. */
+  delete(blob: BlobReference, limits?: Limits): Promise<void>
+}

@@ -46,6 +46,25 @@ function isSound(page) {
   assert.deepEqual(page.complaints, [])
 }
 
+test("a browser displays an uploaded image, and does not run an uploaded script", async () => {
+  const page = await browser.open(`${nodes.urls[0]}/healthz`)
+  await page.shows("{")
+  const outcomes = await page.evaluate(`(async () => {
+    const { createClient } = await import("/inspector/apus/index.js")
+    const { blobs } = createClient().actor("verifyAccount", "browser")
+    const load = async (tag, content) => {
+      const src = await blobs.url(await blobs.store(content))
+      const event = await new Promise(done => document.body.append(
+        Object.assign(document.createElement(tag), { src, onload: done, onerror: done })))
+      return event.type
+    }
+    const image = await new Promise(done => document.createElement("canvas").toBlob(done))
+    return [await load("img", image), await load("script", new File(["1"], "a.js", { type: "text/javascript" }))]
+  })()`)
+  assert.deepEqual(outcomes, ["load", "error"])
+  await page.close()
+})
+
 test("StrictMode leaves one connection, and one listener of an effect that takes none back", async () => {
   const page = await open("Strict", { order: "strict" })
   await page.shows("strict connected: validated, charged, fulfilled")

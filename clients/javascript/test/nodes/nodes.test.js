@@ -1,4 +1,5 @@
 import assert from "node:assert/strict"
+import { randomBytes } from "node:crypto"
 import { after, before, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
 import { Address } from "../../src/address.js"
@@ -37,6 +38,30 @@ test("actors are listed, counted and paused by filter across the nodes", async (
   const { groups } = await client.actors.count({ prefix: filter.prefix }, { group: "status" })
   assert.deepEqual(groups.map(group => [group.values.status, group.count]), [["waiting", 10], ["paused", 2]])
   await assert.rejects(client.actors.list({ attributes: { colour: "red" } }), /unknown search attribute/)
+})
+
+test("blobs are stored and read through the client, and with chunked HTTP through every node", async () => {
+  const { blobs } = client.actor("verifyAccount", ["files", "ü,/"])
+  const bytes = randomBytes(1_100_000)
+  const bodyOf = async (/** @type {Response} */ response) => Buffer.from(await response.arrayBuffer())
+  /** @type {number[]} */
+  const progress = []
+  const blob = await blobs.store(bytes, { name: "a.bin", onProgress: count => progress.push(count) })
+  assert.deepEqual(progress, [524_288, 1_048_576, 1_100_000])
+  assert.ok(bytes.equals(await bodyOf(await fetch(await blobs.url(blob)))))
+  const range = blobs.read(blob, { start: 262_140, end: 262_150 })
+  assert.deepEqual(await bodyOf(new Response(range)), bytes.subarray(262_140, 262_150))
+  await assert.rejects(blobs.store({ text: "x" }), TypeError)
+  assert.deepEqual(await blobs.list(), [blob])
+  await blobs.delete(blob)
+  await assert.rejects(blobs.read(blob).getReader().read(), { group: "blob", code: "not_found" })
+
+  for (const url of nodes.urls) {
+    const request = { method: "POST", body: new Blob([bytes]).stream(), duplex: "half" }
+    const response = await fetch(`${url}/v2/actors/verifyAccount/chunked/blobs`, request)
+    assert.equal((await response.json()).size, bytes.length)
+    assert.ok(bytes.equals(await bodyOf(await fetch(url + response.headers.get("location")))))
+  }
 })
 
 test("an actor is made, called, asked, steered and destroyed", async () => {

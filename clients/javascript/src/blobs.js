@@ -1,0 +1,135 @@
+/** @typedef {import("../types/index.js").BlobReference} BlobReference */
+/** @typedef {import("../types/index.js").Limits} Limits */
+
+/** A multiple of the node's chunk size that fits a WebSocket message after base64 encoding. */
+const partBytes = 512 << 10
+
+/** Stores blobs in one actor, and reads the blobs of any actor. Each part is a request that can be resent. */
+export class Blobs {
+  #actor
+  #client
+
+  /** @param {import("./actor.js").Actor} actor @param {import("./client.js").Client} client */
+  constructor(actor, client) {
+    this.#actor = actor
+    this.#client = client
+  }
+
+  /**
+   * @param {import("../types/index.js").BlobContent} content
+   * @param {import("../types/index.js").StoreOptions} options
+   * @returns {Promise<BlobReference>}
+   */
+  async store(content, { name, contentType, onProgress, ...limits } = {}) {
+    const isBytes = typeof content === "string" || ArrayBuffer.isView(content) || content instanceof ArrayBuffer
+    /** @type {any} */
+    const source = isBytes ? new Blob([content], { type: typeof content === "string" ? "text/plain" : "" }) : content
+    const id = Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => (byte + 256).toString(16).slice(1))
+      .join("")
+    const description = { id, name: name ?? source?.name, contentType: contentType ?? source?.type }
+    const part = new Uint8Array(partBytes)
+    let [offset, filled, hasSent] = [0, 0, false]
+    const send = async (/** @type {number | undefined} */ size) => {
+      hasSent = true
+      const input = { ...description, offset, size, bytes: encode(part.subarray(0, filled)) }
+      const reply = await this.#actor.call("apus:blob-write", input, limits)
+      offset += filled
+      filled = 0
+      onProgress?.(offset)
+      return reply
+    }
+    try {
+      for await (let bytes of chunks(source)) {
+        while (bytes.length > 0) {
+          if (filled === partBytes) await send(source.size)
+          const count = Math.min(bytes.length, partBytes - filled)
+          part.set(bytes.subarray(0, count), filled)
+          filled += count
+          bytes = bytes.subarray(count)
+        }
+      }
+      return await send(offset + filled)
+    } catch (error) {
+      // If this request fails too, the upload expires.
+      if (hasSent) this.#actor.call("apus:blob-abort", { id }).catch(() => {})
+      throw error
+    }
+  }
+
+  /**
+   * @param {BlobReference} blob
+   * @param {Limits & { start?: number, end?: number }} options
+   * @returns {ReadableStream<Uint8Array>}
+   */
+  read({ kind, key, id }, { start = 0, end = Infinity, ...limits } = {}) {
+    const owner = this.#client.actor(kind, key)
+    let offset = start
+    return new ReadableStream({
+      async pull(controller) {
+        const text = offset < end ? await owner.call("apus:blob-read", { id, offset }, limits) : ""
+        if (text === "") return controller.close()
+        const bytes = decode(text).subarray(0, end - offset)
+        offset += bytes.length
+        controller.enqueue(bytes)
+      },
+    })
+  }
+
+  /**
+   * @param {BlobReference} blob
+   * @param {{ download?: boolean }} options
+   * @returns {Promise<string>}
+   */
+  url({ kind, key, id }, { download } = {}) {
+    const escape = encodeURIComponent
+    const path = `/v2/actors/${escape(kind)}/${key.map(escape).join(",")}/blobs/${escape(id)}`
+    return this.#client.authorizedURL(path + (download ? "?download=true" : ""))
+  }
+
+  /** @param {Limits} [limits] @returns {Promise<BlobReference[]>} */
+  async list(limits) {
+    /** @type {BlobReference[]} */
+    const blobs = []
+    for (;;) {
+      const page = await this.#actor.call("apus:blob-list", { after: blobs.at(-1)?.id }, limits)
+      blobs.push(...page.blobs)
+      if (!page.more) return blobs
+    }
+  }
+
+  /** @param {BlobReference} blob @param {Limits} [limits] @returns {Promise<void>} */
+  async delete({ id }, limits) {
+    await this.#actor.call("apus:blob-delete", { id }, limits)
+  }
+}
+
+/** @param {any} source @returns {AsyncGenerator<Uint8Array>} */
+async function* chunks(source) {
+  const invalid = new TypeError("the content must be a File, a Blob, a string, bytes or a stream of bytes")
+  const stream = typeof source?.stream === "function" ? source.stream() : source
+  // A `ReadableStream` is not iterable in every browser.
+  const reader = stream?.getReader?.()
+  const iterator = reader
+    ? { next: () => reader.read(), return: () => reader.cancel().then(() => ({ done: true })) }
+    : stream?.[Symbol.asyncIterator]?.()
+  if (!iterator) throw invalid
+  for await (const chunk of { [Symbol.asyncIterator]: () => iterator }) {
+    if (!ArrayBuffer.isView(chunk)) throw invalid
+    yield new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength)
+  }
+}
+
+/** @param {Uint8Array} bytes @returns {string} */
+function encode(bytes) {
+  let text = ""
+  for (let start = 0; start < bytes.length; start += 8192) {
+    text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(start, start + 8192))
+  }
+  return btoa(text)
+}
+
+/** @param {string} base64 @returns {Uint8Array} */
+function decode(base64) {
+  const text = atob(base64)
+  return new Uint8Array(text.length).map((_, index) => text.charCodeAt(index))
+}
