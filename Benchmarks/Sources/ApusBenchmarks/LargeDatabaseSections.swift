@@ -21,11 +21,24 @@ struct Archive: DurableActor {
 }
 
 extension Sections {
-    private struct Measurement {
+    struct Measurement {
         var seconds: Double
         var extraMegabytes: Double
         /// The latency of calls to other actors, in milliseconds.
         var latency: (p99: Double, slowest: Double)
+
+        func sideEffects(megabytesMax: Int) -> [BenchResult] {
+            [
+                BenchResult(
+                    "  extra memory", extraMegabytes, "MB",
+                    wanted: ("< \(megabytesMax) MB", extraMegabytes < Double(megabytesMax))
+                ),
+                BenchResult("  calls of other actors, p99", latency.p99, "ms"),
+                BenchResult(
+                    "  calls of other actors, slowest", latency.slowest, "ms",
+                    wanted: ("< 1 s", latency.slowest < 1_000)),
+            ]
+        }
     }
 
     /// Imports a database of `BENCH_DATABASE_MB` (default 200) and indexes it in a migration. It needs
@@ -56,21 +69,25 @@ extension Sections {
         [
             BenchResult(
                 name, found.seconds, "s", beside: (plain, plainName),
-                wanted: ("<= 3x", found.seconds <= 3 * plain)),
-            BenchResult(
-                "  extra memory", found.extraMegabytes, "MB", wanted: ("< 200 MB", found.extraMegabytes < 200)
-            ),
-            BenchResult("  calls of other actors, p99", found.latency.p99, "ms"),
-            BenchResult(
-                "  calls of other actors, slowest", found.latency.slowest, "ms",
-                wanted: ("< 1 s", found.latency.slowest < 1_000)),
-        ]
+                wanted: ("<= 3x", found.seconds <= 3 * plain))
+        ] + found.sideEffects(megabytesMax: 200)
     }
 
-    /// Times `work` and the archive's next response, while calling other actors and sampling memory.
+    /// Times `work` and the archive's next response.
     private static func measure(
         _ bench: BenchNode, rows: Int, _ work: () async throws -> Void
     ) async throws -> Measurement {
+        try await measure(bench) {
+            try await work()
+            let reply = try await bench.perform("archive", "a", .action("last", input: .null))
+            guard reply == .output(Payload("\(rows)")) else {
+                throw BenchError("the archive lost rows: \(reply)")
+            }
+        }
+    }
+
+    /// Times `work` while calling other actors and sampling memory.
+    static func measure(_ bench: BenchNode, _ work: () async throws -> Void) async throws -> Measurement {
         let increment = ActorRequest.Operation.action("increment", input: Payload("1"))
         for key in 0..<64 { _ = try await bench.perform("tally", "\(key)", increment) }
         let (calls, before) = (Samples(), ResidentMemory.megabytes)
@@ -87,11 +104,7 @@ extension Sections {
         defer { others.cancel() }
         let began = ContinuousClock.now
         try await work()
-        let reply = try await bench.perform("archive", "a", .action("last", input: .null))
         let seconds = (ContinuousClock.now - began).inSeconds
-        guard reply == .output(Payload("\(rows)")) else {
-            throw BenchError("the archive lost rows: \(reply)")
-        }
         others.cancel()
         return Measurement(
             seconds: seconds, extraMegabytes: try await others.value - before,

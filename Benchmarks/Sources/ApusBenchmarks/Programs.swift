@@ -134,7 +134,7 @@ struct Alarm: DurableActor {
 struct BenchRegistry: Registry {
     let tenSteps = TenSteps(), sequential = Sequential(), longHistory = LongHistory(), sleeper = Sleeper()
     let tally = Tally(), threeSteps = ThreeSteps(), blob = Blob(), notes = Notes()
-    let limited = Limited(), slowCaller = SlowCaller()
+    let limited = Limited(), slowCaller = SlowCaller(), drive = Drive()
     let purchase = Purchase(), indexed = Indexed(), unindexed = Unindexed()
     let assistant = Assistant(), hall = Hall(), napper = Napper(), clerk = Clerk(), scribe = Scribe()
     let adder = Adder(), chat = Chat(), alarm = Alarm(), archive = Archive(), narrator = Narrator()

@@ -10,7 +10,7 @@ enum Sections {
         ("state", largeStates), ("keys", manyKeys), ("http", http), ("timers", timers),
         ("streams", streams), ("connections", connections),
         ("limits", limits), ("backlog", backlog), ("failover", failover),
-        ("large-database", largeDatabase), ("search", search), ("attributes", attributes),
+        ("large-database", largeDatabase), ("blobs", blobs), ("search", search), ("attributes", attributes),
         ("mesh", MeshSections.all), ("cluster", cluster), ("catchup", catchUp), ("agents", agents),
         ("writes", writes), ("shipping", shipping), ("growth", Growth.all),
     ]
