@@ -13,6 +13,7 @@ enum Features {
         StreamedCalls.self,
         CodeChanges.self,
         Traces.self,
+        Blobs.self,
         ConcurrentCommands.self,
         Recoveries.self,
         ActionLimits.self, RunLimits.self,

@@ -28,6 +28,28 @@ struct PeerCodingTests {
         }
     }
 
+    @Test("Blobs have fixed encodings, and are not forwarded before format version 4")
+    func blobEncodings() throws {
+        var write = BlobWrite(
+            id: "i", name: "n", contentType: nil, from: .webhook(holder: "h", queue: "q", eventKey: "e"))
+        write.advance(to: [255], isLast: true)
+        let golden: [BlobRequest: [UInt8]] = [
+            .write(write): [10, 1, 105, 1, 1, 110, 0, 1, 1, 104, 1, 113, 1, 101, 0, 1, 1, 0, 1, 255],
+            .read(id: "i", offset: 5, isBinary: true): [11, 1, 105, 5],
+        ]
+        for (use, suffix) in golden {
+            let request = ActorRequest(target: try Self.address("a"), operation: .blob(use))
+            let bytes = PeerCall(id: 1, body: .request(request.readable(at: .v4))).encoded()
+            #expect(Array(bytes.suffix(suffix.count)) == suffix)
+            #expect(try PeerCall.decode(bytes).encoded() == bytes)
+            #expect(request.readable(at: .v3).operation.definition == .action)
+        }
+        var record = BlobRecord(id: "i", name: "n", contentType: "t")
+        (record.size, record.stage, record.holder, record.expiresAt) = (5, .held, "h", 9)
+        #expect(record.encoded() == [1, 1, 105, 1, 1, 110, 1, 116, 5, 1, 1, 1, 104, 1, 9, 0])
+        #expect(try BlobRecord.decode(record.encoded()) == record)
+    }
+
     @Test("The caller's identity is encoded in format version 3 and later")
     func theCallerIsSentFromFormatVersion3() throws {
         var request = ActorRequest(target: try Self.address("a"), operation: .destroy, identity: .key("k"))

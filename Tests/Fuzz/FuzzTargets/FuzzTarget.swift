@@ -46,5 +46,6 @@ package struct FuzzTarget: Sendable {
         .meshStream, .meshHandshake, .membershipFile, .peersFile, .tokenTable, .joinDetails,
         .joinExchange, .gossipMessage, .peerCall, .peerAnswer, .mailFrame, .databaseChange, .valueEdit,
         .stagingMarker, .retentionItem, .attributeRecord, .searchQuery, .searchResult,
+        .blobRecord, .formParts,
     ]
 }

@@ -83,6 +83,8 @@ struct FuzzTests {
         "ApusActorCore/Mailbox/RequestFingerprint": "DeduplicationEntry",
         "ApusRuntime/Retention/RetentionItem": "RetentionItem",
         "ApusRuntime/Admission/SplitRecord": "StagedPart",
+        "ApusBase/Blobs/BlobRecord": "BlobRecord",
+        "ApusBase/Blobs/Base64": "BlobRecord",
         "ApusActorCore/Mailbox/QueuedMessage": "QueuedMessage",
         "ApusActorCore/Mailbox/RetainedEvents": "RetainedEvents",
         "ApusActorCore/Mailbox/ActionTurn": "ActionTurn",

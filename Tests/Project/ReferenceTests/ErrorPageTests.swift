@@ -6,7 +6,7 @@ import Testing
 struct ErrorPageTests {
     /// The groups in each generated section of the page.
     private static let sections = [
-        "actors": ["actor", "internal"], "queues": ["queue", "event", "stream", "outbox", "message"],
+        "actors": ["actor", "blob", "internal"], "queues": ["queue", "event", "stream", "outbox", "message"],
         "schedules": ["schedule"], "databases": ["database"],
         "requests": ["request", "session", "connection"],
         "access": ["access", "webhook"], "nodes": ["node", "disk", "backup"], "clusters": ["cluster"],

@@ -117,6 +117,33 @@ struct DiskSpaceTests {
         #expect(try node.pages(of: successor).map(\.first) == [2, 2, 2])
     }
 
+    @Test("Deleted blob chunks vanish at once, and their space is freed after a crash")
+    func deletedChunksAreFreed() throws {
+        let node = try SteppedStore()
+        let actors = ["a", "b"].map { key -> UInt64 in
+            let chunks: [TurnOperation] = (0..<50).map {
+                .put(.blobChunk, id: [$0], [UInt8](repeating: $0, count: 40_000))
+            }
+            return node.append(nil, [.create(address("drive", key), time: 1)] + chunks)
+        }
+        func chunks() throws -> [UInt8?] {
+            try actors.flatMap {
+                try node.store.items(of: ActorID(rawValue: $0), in: PartitionID(0), space: .blobChunk)
+            }.map(\.body.last)
+        }
+        node.run(rounds: 1)
+        node.append(actors[0], [.destroy])
+        node.append(
+            actors[1], [.deleteRange(.blobChunk, from: [1], through: [48]), .put(.blobChunk, id: [0], [7])])
+        node.run(rounds: 1)
+        #expect(try chunks() == [7, 49])
+        node.store.abandon()
+        try node.open()
+        node.run(rounds: 20)
+        #expect(node.bytes < 300_000)
+        #expect(try chunks() == [7, 49])
+    }
+
     @Test("Deleting many small actors frees their space")
     func deletingManySmallActorsFreesTheirSpace() throws {
         let node = try SteppedStore()

@@ -70,7 +70,7 @@ struct Subject: DurableActor {
     let release: Int
     let addedMigrations: Int
     /// The turn timeout is long, because a debug build needs many seconds to encode the largest values.
-    let options = ActorOptions(retainedIterations: 200, turnTimeout: .minutes(10))
+    let options = ActorOptions(retainedIterations: 200, turnTimeout: .minutes(10), uploadBytesMax: 8 << 20)
     var migrations: [SQL] {
         let initial: [SQL] = Features.all.flatMap { $0.migrations }
         return initial + [SQL](repeating: Migrations.addition, count: addedMigrations)

@@ -1,0 +1,110 @@
+import Apus
+import ApusProtocol
+import ApusTransport
+import NIOHTTP1
+
+/// Blobs that clients, turns and steps store. Each blob's name is a number, which determines its content.
+struct Blobs: Feature {
+    enum Operation: Codable {
+        case upload(Int), store(Int), storeAndThrow(Int)
+        /// A job whose step stores a blob before its call to a service, which may fail or be interrupted.
+        case export(Int)
+        case deleteMultiples(of: Int)
+        case download
+    }
+
+    private var isUsed: Bool = false
+    /// The blobs of clients and turns. Those of steps have negative names.
+    private var numbers: Set<Int> = []
+
+    static var targets: [String] { ActorKeys.workers }
+    static var closing: [Operation] { [.download] }
+    static func needsCurrentFormat(_ operation: Operation) -> Bool {
+        if case .download = operation { false } else { true }
+    }
+
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        let id = dice.id()
+        return dice.pick([
+            .upload(id), .store(id), .storeAndThrow(id), .export(id), .export(id), .deleteMultiples(of: 2),
+            .download,
+        ])
+    }
+
+    private static func content(_ number: Int) -> String {
+        String(repeating: "\(number);", count: number % 5 == 0 ? 400_000 : 10)
+    }
+
+    mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
+        isUsed = isUsed || Self.needsCurrentFormat(operation)
+        let path = "/v2\(actor.path)/blobs"
+        switch operation {
+        case .upload(let number):
+            let response = try await actor.world.send(.POST, "\(path)?name=\(number)", Self.content(number))
+            try verify(response.isSuccess != actor.isParked, "a client can upload a blob", "\(response)")
+            if response.isSuccess { numbers.insert(number) }
+        case .store(let number): if try await actor.call(Self.self, operation) { numbers.insert(number) }
+        case .storeAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
+        case .export: try await actor.enqueue("jobs", Call(Self.self, operation).json)
+        case .deleteMultiples(let divisor):
+            for (number, id) in try await list(actor) where number > 0 && number % divisor == 0 {
+                _ = try await actor.world.send(.DELETE, "\(path)/\(id)")
+                numbers.remove(number)
+            }
+        case .download:
+            for (number, id) in try await list(actor) {
+                let port = actor.deployment.ports[abs(number) % actor.deployment.ports.count]
+                let reply = try await WireExchange(port: port).send("GET subject/\(actor.key)/blobs/\(id)")
+                try verify(
+                    reply.text == Self.content(number), "every node serves a blob's content",
+                    "\(number): \(reply.status)")
+            }
+        }
+    }
+
+    mutating func check(_ actor: TestActor) async throws {
+        guard isUsed else { return }
+        let found = try await list(actor).map(\.number)
+        try verify(
+            found.filter { $0 > 0 } == numbers.sorted(), "acknowledged blobs exist once",
+            "\(found), expected \(numbers)")
+        try verify(
+            actor.list(Self.name).allSatisfy(found.contains), "a step's blobs commit with its result",
+            "\(found)")
+    }
+
+    /// Restoring one actor adds the backup's blobs, and keeps newer ones.
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
+        isUsed = isUsed || backup.isUsed
+        numbers = scope == .actor ? numbers.union(backup.numbers) : backup.numbers
+    }
+
+    private func list(_ actor: TestActor) async throws -> [(number: Int, id: String)] {
+        guard isUsed, actor.exists else { return [] }
+        let blobs = try await actor.world.get("/v2\(actor.path)/blobs").body["blobs"]?.array ?? []
+        return blobs.map { (number: Int($0["name"]?.string ?? "") ?? 0, id: $0["id"]?.string ?? "") }.sorted {
+            $0.number < $1.number
+        }
+    }
+
+    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+        switch operation {
+        case .store(let number), .storeAndThrow(let number):
+            _ = turn.blobs.store(content(number).utf8, name: "\(number)")
+        default: break
+        }
+        if case .storeAndThrow = operation { throw ActorError("expected", "the action fails on purpose") }
+    }
+
+    static func run(
+        _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int {
+        guard case .export(let number) = operation else { return 0 }
+        try await workflow.step("deliver", timeout: nil) { (attempt: StepAttempt) async throws -> Void in
+            _ = try await attempt.blobs.store(Array(content(-number).utf8), name: "\(-number)")
+            try await services.call("deliver", number)
+        }
+        try await workflow.turn("exported") { $0.append(-number, to: name) }
+        return number
+    }
+}

@@ -1,0 +1,25 @@
+import Apus
+import ApusBase
+
+extension FuzzTarget {
+    /// A decoded blob record round-trips, and no text makes the base64 decoder trap.
+    package static let blobRecord: FuzzTarget = FuzzTarget(
+        "BlobRecord", corpus: [BlobRecord(id: "i", name: "a.txt", contentType: "text/plain").encoded()]
+    ) { bytes in
+        _ = Base64.decode(String(decoding: bytes, as: UTF8.self))
+        guard let record = try? BlobRecord.decode(bytes) else { return nil }
+        return (try? BlobRecord.decode(record.encoded())) == record ? nil : "\(record) changed"
+    }
+
+    /// No part of a form contains the delimiter.
+    package static let formParts: FuzzTarget = FuzzTarget(
+        "FormParts",
+        corpus: [Array("--b\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\nx\r\n--b--".utf8)]
+    ) { bytes in
+        let head = HTTPRequest(
+            method: .post, scheme: nil, authority: nil, path: "/",
+            headerFields: [.contentType: "multipart/form-data; boundary=b"])
+        let parts = (try? ActorHTTPRequest(head: head, body: bytes).formParts()) ?? []
+        return parts.contains { $0.bytes.contains(Array("\r\n--b".utf8)) } ? "two parts were joined" : nil
+    }
+}
