@@ -33,7 +33,7 @@ private struct Folder: DurableActor {
         }
     }
 
-    let options: ActorOptions = ActorOptions(uploadBytesMax: 600_000)
+    var options: ActorOptions = ActorOptions(uploadBytesMax: 600_000)
 
     var webhooks: [Webhook<Self>] {
         [
@@ -69,7 +69,7 @@ private struct Folder: DurableActor {
 private struct Closed: DurableActor {}
 
 private struct Drive: Registry {
-    let folder: Folder = Folder()
+    var folder: Folder = Folder()
     let closed: Closed = Closed()
 }
 
@@ -78,8 +78,8 @@ struct BlobTests {
     private func storedBytes(_ node: TestNode<Drive>) throws -> Int {
         let (instance, address) = (node.restartableHost.instance, node.client.folder("a").address)
         let partition = instance.host.ring.partition(of: address)
-        guard let actor = try instance.store.actor(at: address, in: partition) else { return 0 }
-        return try instance.store.items(of: actor.id, in: partition, space: .blobChunk).reduce(0) {
+        guard let actor = instance.store.actor(at: address, in: partition) else { return 0 }
+        return instance.store.items(of: actor.id, in: partition, space: .blobChunk).reduce(0) {
             $0 + $1.body.count
         }
     }
@@ -211,7 +211,9 @@ struct BlobTests {
 
     @Test("A rejected event leaves no blobs, and a repeated event does not revive its actor")
     func rejectedAndLateEvents() async throws {
-        let node = try await TestNode(Drive(), timeout: .seconds(60))
+        var drive = Drive()
+        drive.folder.options.creation = .explicit
+        let node = try await TestNode(drive, timeout: .seconds(60))
         #expect(await failure { try await mail("1", files: 9, to: node) } == .tooLarge)
         try await node.settle()
         #expect(try storedBytes(node) == 0)

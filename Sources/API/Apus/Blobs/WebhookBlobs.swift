@@ -29,8 +29,10 @@ extension WebhookMessage {
     ///     Mail(text: mail.text, files: mail.files.map { blobs.store($0.content, name: $0.name) })
     /// }
     /// ```
-    public init(key: [String], eventID: String, _ makeBody: (inout WebhookBlobs) throws -> Body) rethrows {
-        var blobs = WebhookBlobs(key: key)
+    public init(
+        key: some ActorKeyConvertible, eventID: String, _ makeBody: (inout WebhookBlobs) throws -> Body
+    ) rethrows {
+        var blobs = WebhookBlobs(key: key.keyParts)
         self.init(try makeBody(&blobs), key: key, eventID: eventID)
         self.blobs = blobs.contents
     }

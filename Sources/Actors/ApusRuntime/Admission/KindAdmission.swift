@@ -12,6 +12,8 @@ struct KindAdmission {
         guard try shard.kind(address).options.creation == .explicit, operation?.definition != .getOrCreate
         else { return }
         if case .request(let caller)? = shard.caller, caller.request.isWebhookEvent { return }
+        // The blobs of an event precede its message.
+        if case .blob(.write(let write))? = operation, case .webhook = write.origin { return }
         var error = ActorError.notFound(address)
         error.message += "; actors of this kind must be created explicitly"
         throw error

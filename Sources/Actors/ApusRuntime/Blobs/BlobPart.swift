@@ -158,9 +158,7 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     /// Returns the holder of the blobs that belong to a webhook's message, or nil if it has none.
     /// - Throws: If blobs are missing, because the actor was destroyed during the delivery.
     func holder(of message: ActorRequest) throws(ActorError) -> String? {
-        guard case .send(_, _, let options) = message.operation,
-            options.deduplicationKey?.hasPrefix(WebhookEventKey.prefix) == true,
-            message.context?.name?.hasPrefix(WebhookEventKey.senderPrefix) == true,
+        guard message.isWebhookEvent,
             case .session(let session, let sequence, _)? = message.identity, sequence > 1
         else { return nil }
         let holder = session.description
