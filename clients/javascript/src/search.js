@@ -66,8 +66,8 @@ export class Search {
   }
 
   /**
-   * @param {Filter} [filter]
-   * @param {import("../types/index.js").WatchOptions} [options]
+   * @param {Filter} filter
+   * @param {import("../types/index.js").WatchOptions} options
    */
   async *watch(filter = {}, { intervalMs = 1000, ...options } = {}) {
     const { clock } = this.#world
