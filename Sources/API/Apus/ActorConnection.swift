@@ -44,8 +44,10 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     /// If a deploy changes the type so that the stored value cannot be decoded, it reads as `init()`.
     public var state: Definition.PerConnectionState {
         get {
-            changedState ?? (stored.state.isEmpty ? nil : Self.decode(stored.state))
-                ?? Definition.PerConnectionState()
+            guard changedState == nil, !stored.state.isEmpty,
+                let decoded = try? EvolvingValue<Definition.PerConnectionState>().decode(stored.state)
+            else { return changedState ?? Definition.PerConnectionState() }
+            return decoded
         }
         set { changedState = newValue }
     }
@@ -65,7 +67,11 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     /// The stored form, including the changes.
     func record() throws -> ConnectionRecord {
         var record = stored
-        if let changedState { record.state = try PayloadCoding.encode(changedState) }
+        if let changedState {
+            var coding = EvolvingValue<Definition.PerConnectionState>()
+            if !stored.state.isEmpty { try? coding.keepUnreadMembers(of: stored.state) }
+            record.state = try coding.encode(changedState)
+        }
         if let changedPresence { record.presence = try changedPresence.map(PayloadCoding.encode) }
         return record
     }

@@ -25,7 +25,12 @@ struct RecordReader: Sendable {
     }
 
     func read<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
-        do { return try PayloadCoding.decode(type, from: bytes) } catch {
+        try read(type) { try PayloadCoding.decode(type, from: bytes) }
+    }
+
+    /// Stalls the run if `decode` throws.
+    func read<Value, Result>(_ type: Value.Type, _ decode: () throws -> Result) throws -> Result {
+        do { return try decode() } catch {
             let place = HistoryPath(path.components + [.name(name)])
             throw driver.stall("the recorded value of \"\(place)\"", expectedType: type, error, in: scope)
         }
@@ -38,15 +43,14 @@ extension Workflow {
 }
 
 extension RecordReader {
-    /// Reports the members of a loop's state that its next iteration would drop, during a deploy check.
-    func reportUnread<Value: Codable>(_ type: Value.Type, in bytes: [UInt8]) {
-        guard let report = driver.deployCheck,
-            let plain = try? PayloadCoding.encode(PayloadCoding.decode(type, from: bytes)), plain != bytes,
-            let unread = try? UnreadValues(in: bytes, PayloadCoding.trace(type, in: bytes), removed: [])
-        else { return }
-        for path in Set(unread.following(plain).paths).sorted() {
-            report(
-                "the loop \"\(name)\" would drop \"\(path)\" from its state; keep that name with CodingKeys")
+    /// Keeps the members of a loop's state that its type does not read, and reports them to a deploy check.
+    func keepUnreadMembers<Value>(of stored: [UInt8], in coding: inout EvolvingValue<Value>) throws {
+        guard stored.contains(UInt8(ascii: "{")) else { return }
+        try read(Value.self) { try coding.keepUnreadMembers(of: stored) }
+        for path in coding.unreadPaths {
+            let remedy = StateCoding.remedy(
+                forUnread: path, in: "\(Value.self), which must be a DurableState")
+            driver.deployCheck?("the loop \"\(name)\" does not read \"\(path)\" in its state; \(remedy)")
         }
     }
 

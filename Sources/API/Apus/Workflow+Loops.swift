@@ -38,12 +38,13 @@ extension Workflow {
         _ name: String, state: LoopState,
         _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
     ) async throws -> Result {
-        var place = try await driver.enterLoop(name, in: scope, state: try PayloadCoding.encode(state))
+        var coding = EvolvingValue<LoopState>()
+        var place = try await driver.enterLoop(name, in: scope, state: try coding.encode(state))
         let record = record(of: name)
         if let result = place.result { return try record.read(Result.self, from: result) }
-        record.reportUnread(LoopState.self, in: place.state)
+        try record.keepUnreadMembers(of: place.state, in: &coding)
         while true {
-            var state = try record.read(LoopState.self, from: place.state)
+            var state = try record.read(LoopState.self) { try coding.decode(place.state) }
             var iteration = iteration(place.iteration, of: name, scope: place.scope)
             let step: LoopStep<Result>
             do { step = try await body(&iteration, &state) } catch {
@@ -57,7 +58,7 @@ extension Workflow {
                     result: try PayloadCoding.encode(result))
                 return result
             case .again:
-                place.state = try PayloadCoding.encode(state)
+                place.state = try coding.encode(state)
                 place.scope = try await driver.nextIteration(
                     of: place.loop, after: place.iteration, scope: place.scope, state: place.state)
                 place.iteration += 1

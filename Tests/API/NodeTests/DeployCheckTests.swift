@@ -60,7 +60,7 @@ struct DeployCheckTests {
         let client = try Client(Original.self, node: "http://127.0.0.1:\(node.port)")
         let expected: [String: String] = [
             "state": #""value" must be an integer"#, "message": #"queue "unread""#,
-            "schedule": #"action "remind""#, "rows": "migration 2 of 2", "loop": #"would drop "page""#,
+            "schedule": #"action "remind""#, "rows": "migration 2 of 2", "loop": #"not read "page""#,
         ]
         for key in expected.keys + ["healthy"] {
             try await client.shelf(key).create()

@@ -25,9 +25,9 @@ package final class StateCoding: Sendable {
     package let removals: [PropertyChange]
     private let reportedPaths: Mutex<Set<String>> = Mutex([])
 
-    package init(_ type: any DurableState.Type) {
+    package init(_ type: any DurableState.Type, migrates: Bool = true) {
         self.type = type
-        migrations = type.stateMigrations
+        migrations = migrates ? type.stateMigrations : []
         let changes = type.propertyChanges
         renames = changes.filter { $0.formerName != nil }.sorted { $0.path.count < $1.path.count }
         removals = changes.filter { $0.formerName == nil }
@@ -113,7 +113,7 @@ package final class StateCoding: Sendable {
         return Loaded(state: state, plain: plain, unread: kept)
     }
 
-    private func read<State: DurableState>(
+    func read<State: Codable>(
         _: State.Type, from stored: [UInt8], _ removed: [PropertyChange]
     ) throws -> Loaded<State> {
         let json = withCurrentNames(stored)
@@ -147,7 +147,7 @@ package final class StateCoding: Sendable {
 
     // An undeclared rename leaves values under both names. Swapping the two members keeps the second value
     // as an unread one.
-    private func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
+    func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
         var json = stored
         if Self.version(of: stored) > 0 {
             json = JSONContainer.editing(json, at: []) { $0[Self.versionName] = nil }
@@ -204,10 +204,10 @@ package final class StateCoding: Sendable {
     }
 
     /// Explains how to resolve a stored property that the state does not read.
-    package static func remedy(forUnread path: String) -> String {
+    package static func remedy(forUnread path: String, in type: String = "State") -> String {
         """
         add `.renamed("…", formerly: "\(path.split(separator: ".").last ?? "")")` or `.removed("\(path)")` \
-        to `static let propertyChanges: [PropertyChange]` in State
+        to `static let propertyChanges: [PropertyChange]` in \(type)
         """
     }
 }
