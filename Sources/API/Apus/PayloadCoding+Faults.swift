@@ -118,3 +118,13 @@ extension PayloadCoding {
         return "; is \"\(near)\" a misspelling?"
     }
 }
+
+extension ActorError {
+    /// Whether an error of `PayloadCoding.decodeInput` indicates that another type encoded the value. It is
+    /// false if a custom decoder rejected the value, which no deploy would change.
+    package var isTypeMismatch: Bool {
+        guard typedCode == .validationFailed else { return false }
+        // Swift reports an unknown enumeration case as corrupted data.
+        return !message.contains("cannot be decoded") || message.contains("decoded: Cannot initialize")
+    }
+}

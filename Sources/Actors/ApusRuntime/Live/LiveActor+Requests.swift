@@ -107,7 +107,7 @@ extension LiveActor {
     }
 
     /// Performs a synchronous action or a destruction that another actor requests, and records the response.
-    /// - Throws: `cluster.upgrade_pending`, in which case the call must wait.
+    /// - Throws: `cluster.upgrade_pending` or a type mismatch, in which case the call may have to wait.
     func receive(
         _ action: String, _ input: [UInt8], _ message: ActorMessage, at place: InboxPosition
     ) throws(ActorError) {
@@ -129,7 +129,7 @@ extension LiveActor {
             record(turn, also: operations) {}
         } catch {
             let error = turns.publicError(error, of: "action \(action)")
-            if error.awaitedVersion != nil { throw error }
+            if error.awaitedVersion != nil || error.isTypeMismatch { throw error }
             place.partition.inbox.reject(message, place, error)
         }
     }
@@ -141,7 +141,8 @@ extension ActorMessage {
         switch content {
         case .send(let queue, let body, let delivery):
             let options = MessageOptions(
-                priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
+                delayMillis: delivery.delayMicros / 1_000, priority: delivery.priority,
+                deduplicationKey: delivery.deduplicationKey)
             return .send(queue: queue, body: Payload(body), options: options)
         case .call(_, let input) where createsTarget:
             return .getOrCreate(input: Payload(input) == .null ? nil : Payload(input))

@@ -49,7 +49,7 @@ final class Inbox {
     func receive(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
         let partition = partition
         guard !shard.isStopping, !shard.courier.holdsMessages, partition.isServing,
-            !partition.isMessagingDamaged,
+            !partition.isMessagingDamaged, !partition.calls.isRepeatingMessages,
             shard.store.backlogBytes <= shard.settings.backlogBytesMax
         else { return done(.unavailable) }
         reportLoss(before: batch)
@@ -116,7 +116,9 @@ final class Inbox {
                 partition.calls.begin(message, place)
                 return .performed
             }
-            reject(message, place, error)
+            if !partition.calls.storeForOtherCode(message, place, after: error) {
+                reject(message, place, error)
+            }
             return .performed
         } catch let error as StoreError {
             shard.logger.error("delivery of a message to \(message.target) is delayed: \(error)")
@@ -173,8 +175,7 @@ final class Inbox {
                 return .performed
             }
             let operation = missing == nil ? message.operation.map(kind.names.resolve) : nil
-            let input: [UInt8]? = if case .getOrCreate(let input) = operation { input?.bytes } else { nil }
-            actor = try partition.actors.create(address, input: input, for: operation, replacing: tombstone)
+            actor = try create(address, for: operation, replacing: tombstone)
             shard.live.capacity.starts.noteCreation(in: partition)
         }
         guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
@@ -197,6 +198,19 @@ final class Inbox {
         case .answer, .returned: break
         }
         return .performed
+    }
+
+    private func create(
+        _ address: ActorAddress, for operation: ActorRequest.Operation?, replacing tombstone: Tombstone?
+    ) throws -> LiveActor {
+        let input: [UInt8]? = if case .getOrCreate(let input) = operation { input?.bytes } else { nil }
+        do {
+            return try partition.actors.create(address, input: input, for: operation, replacing: tombstone)
+        } catch let error as ActorError where error.isTypeMismatch {
+            // A message of another type waits in its queue, so that later messages do not overtake it.
+            guard case .send = operation else { throw error }
+            return try create(address, for: nil, replacing: tombstone)
+        }
     }
 
     /// Whether a message would create an actor while the backlog is full. It is admitted after

@@ -67,9 +67,13 @@ final class Outbox {
     ///   of the next record.
     func post(_ message: ActorMessage) -> (destination: PartitionID, number: UInt64, operation: TurnOperation)
     {
+        var message = message
+        message.hasUnregisteredTarget =
+            !message.isAnswer && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
+            && shard.store.formatVersion >= .v4
         let destination = shard.ring.partition(of: message.target)
         let (number, operation) = core.post(message, to: destination, at: partition.position.next)
-        let isUnawaited: Bool = if case .send = message.content { true } else { message.isOneWay }
+        let isUnawaited: Bool = message.isSend || message.isOneWay
         if isUnawaited, !message.target.isLimit, !core.hasRoom(for: 0, 0, to: destination) {
             overflows[destination, default: [:]][message.actorID] = message.target
         }
@@ -78,11 +82,11 @@ final class Outbox {
         return (destination, number, operation)
     }
 
-    /// Posts the outcome of an incoming message to its sender, except for the success of a one-way call.
+    /// Posts the outcome of an incoming message to its sender, except for a success that nobody awaits.
     func answer(
         _ message: ActorMessage, at place: InboxPosition, _ result: Result<ActorReply, ActorError>
     ) -> [TurnOperation] {
-        if message.isOneWay, case .success = result { return [] }
+        if message.isOneWay || message.isSend, case .success = result { return [] }
         var reply = ReplyRecord.encode(result)
         if case .failure = result, reply.count > ActorMessage.payloadBytesMax {
             reply = ReplyRecord.encode(.failure(.tooLarge("the error", limit: ActorMessage.payloadBytesMax)))

@@ -7,7 +7,7 @@ import ApusWorkflowCore
 import Logging
 
 /// Calls from other actors that cannot finish in one turn: calls of asynchronous actions, of runs, and of
-/// parked actors (W60, A11).
+/// parked actors (W60, A11). Calls and messages that wait for other code are stored in the same way.
 ///
 /// A call is stored with the partition until it has a response, so it does not block its stream. A new owner
 /// repeats it as a client would, and committed turns do not run again (A13).
@@ -25,14 +25,34 @@ final class StoredCalls {
     private var undeliverable: Set<[UInt8]> = []
     /// Calls that failed with a temporary error, and are retried when the timer fires.
     private var retries: [(message: ActorMessage, source: PartitionID, number: UInt64)] = []
+    /// The number of stored messages whose delivery is posted to the shard.
+    private var postedMessages: Int = 0
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
+    /// Whether a new message would overtake a stored message.
+    var isRepeatingMessages: Bool { postedMessages > 0 }
+
     func begin(_ message: ActorMessage, _ place: InboxPosition) {
+        store(message, place)
+        perform(message, place)
+    }
+
+    private func store(_ message: ActorMessage, _ place: InboxPosition) {
         partition.record([
             partition.inbox.note(place), .ofPartition(.put(.call, id: place.id, message.encoded())),
         ])
-        perform(message, place)
+    }
+
+    /// Stores a call or a message that failed because its sender runs other code.
+    /// - Returns: false if the sender must receive the error.
+    func storeForOtherCode(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool {
+        // Earlier releases neither deliver stored messages nor mark unregistered targets.
+        guard shard.store.formatVersion >= .v4,
+            waitsForCode(message, place, because: incompatibility(of: message, after: error))
+        else { return false }
+        store(message, place)
+        return true
     }
 
     /// Leaves a call to a parked actor unanswered until `resume`.
@@ -69,8 +89,12 @@ final class StoredCalls {
                 guard address ?? message.target == message.target else { continue }
                 let place = try InboxPosition(id: item.id, in: partition)
                 repeated.insert(item.id)
+                if message.isSend { postedMessages += 1 }
                 // One job for each call, because the called code may trap.
-                shard.post { place.partition.calls.perform(message, place) }
+                shard.post {
+                    if message.isSend { place.partition.calls.postedMessages -= 1 }
+                    place.partition.calls.perform(message, place)
+                }
             }
         } catch let error as StoreError where error.isTransient {
             unread.insert(address)
@@ -116,7 +140,8 @@ final class StoredCalls {
     }
 
     func execute(_ message: ActorMessage, _ place: InboxPosition) {
-        guard case .call(let action, let input) = message.content else { return }
+        let (action, input): (String, [UInt8]) =
+            if case .call(let action, let input) = message.content { (action, input) } else { ("", []) }
         let child = action == ChildCall.action ? try? ChildCall.decode(input) : nil
         var operation = ActorRequest.Operation(forwarded: action, input: Payload(input))
         if let child {
@@ -129,6 +154,8 @@ final class StoredCalls {
                 shard.logger.error("cannot read \(message.target): \(error)")
                 return end(message, place, .failure(.hostFailure(error)))
             }
+        } else if message.isSend, let send = message.operation {
+            operation = send
         } else if message.destroysTarget {
             operation = .destroy
         } else if let (queue, options) = OutgoingCall.request(in: action) {
@@ -136,7 +163,8 @@ final class StoredCalls {
                 queue: queue, body: Payload(input), timeoutMillis: nil, options: options)
         }
         if let kind = shard.kinds[message.target.kind.name] {
-            if waitsForCode(message, place, kind) { return }
+            let missing = PendingWork(message)?.missingDeclaration(in: kind)
+            if waitsForCode(message, place, because: missing) { return }
             operation = kind.names.resolve(operation)
         }
         var request = ActorRequest(
@@ -162,15 +190,26 @@ final class StoredCalls {
         if case .getOrCreate = operation { shard.live.capacity.starts.noteCreation(in: partition) }
     }
 
-    /// Leaves a call stored if this program lacks its action or queue. The next owner repeats it.
+    /// Explains an error that other code would not return; nil for any other error.
+    private func incompatibility(of message: ActorMessage, after error: ActorError) -> String? {
+        let name = message.target.kind.name
+        guard let kind = shard.kinds[name] else {
+            return message.hasUnregisteredTarget ? nil : ReplayChecker.missing(kind: name)
+        }
+        guard error.isTypeMismatch else { return nil }
+        // The action itself may have thrown the error. Its decoder has just returned, so it does not trap.
+        return PendingWork(message)?.problem(in: kind)
+    }
+
+    /// Leaves a call or a message stored if there is a reason. The next owner repeats it.
     private func waitsForCode(
-        _ message: ActorMessage, _ place: InboxPosition, _ kind: any ActorKindDefinition
+        _ message: ActorMessage, _ place: InboxPosition, because reason: String?
     ) -> Bool {
-        guard let reason = PendingWork(message)?.missingDeclaration(in: kind),
-            undeliverable.count < shard.settings.waitersMax || undeliverable.contains(place.id)
+        guard let reason, undeliverable.count < shard.settings.waitersMax || undeliverable.contains(place.id)
         else { return false }
         if undeliverable.insert(place.id).inserted {
-            shard.logger.error("a call from \(message.sender) to \(message.target) is waiting: \(reason)")
+            let noun = message.isSend ? "message" : "call"
+            shard.logger.error("a \(noun) from \(message.sender) to \(message.target) is waiting: \(reason)")
         }
         return true
     }
@@ -203,7 +242,14 @@ final class StoredCalls {
                 if place.partition.isServing { place.partition.calls.perform(message, place) }
             }
         }
-        if case .failure(let error) = result, [.moved, .overloaded, .storeUnavailable].contains(error) {
+        if case .failure(let error) = result,
+            waitsForCode(message, place, because: incompatibility(of: message, after: error))
+        {
+            return
+        }
+        if case .failure(let error) = result,
+            [.moved, .overloaded, .storeUnavailable].contains(error) || message.isSend && error.is(.queueFull)
+        {
             if retries.isEmpty {
                 partition.timers.schedule(
                     ComponentTimer.storedCalls.id, at: shard.reading.wall.rawValue + Self.retryMicros)
@@ -243,6 +289,8 @@ extension ActorRequest.Operation {
 }
 
 extension ActorMessage {
+    var isSend: Bool { if case .send = content { true } else { false } }
+
     fileprivate var startsRun: Bool {
         guard case .call(let action, let input) = content else { return false }
         guard action == ChildCall.action else { return action == OperationDefinition.getOrCreate.action }

@@ -236,7 +236,13 @@ final class QueuePart: ActorPart {
         var rules =
             host.kind.queues[queue] == nil
             ? Queue<NoInput>(capacity: Self.parkedMessagesMax).rules
-            : try validate(body, for: queue, options, decodes: !host.isQuarantined, host)
+            : try validate(body, for: queue, options, decodes: false, host)
+        if !host.isQuarantined, let declaration = host.kind.queues[queue] {
+            do throws(ActorError) { try host.turns.validate { try declaration.validate(body: body) } } catch {
+                // A body of another type is queued. The run stalls on it until its code can decode it.
+                guard error.isTypeMismatch else { throw error }
+            }
+        }
         host.touch()
         if deduplication.isKnown(messageKey: delivery.deduplicationKey, in: queue) {
             host.record([position()]) {}

@@ -9,13 +9,18 @@ import Logging
 enum PendingWork {
     case action(String, input: [UInt8])
     case message(queue: String, body: [UInt8])
+    case creation(input: [UInt8])
 
-    /// Returns nil for responses and built-in calls.
+    /// Returns nil for responses, and for built-in calls other than creations.
     init?(_ message: ActorMessage) {
         switch message.content {
         case .send(let queue, let body, _): self = .message(queue: queue, body: body)
+        case .call(OperationDefinition.getOrCreate.action, let input): self = .creation(input: input)
+        case .call(ChildCall.action, let call):
+            guard case .start(let input)? = try? ChildCall.decode(call).request else { return nil }
+            self = .creation(input: input)
         case .call(let action, let input):
-            guard action != ChildCall.action, !message.destroysTarget,
+            guard !message.destroysTarget,
                 !ActorRequest.Operation.isForRuns(action)
             else { return nil }
             self =
@@ -31,6 +36,7 @@ enum PendingWork {
             switch self {
             case .action(let name, _): ("action", name, kind.actions.contains(kind.names.action(name)))
             case .message(let name, _): ("queue", name, kind.queues[kind.names.queue(name)] != nil)
+            case .creation: ("", "", true)
             }
         guard !isDeclared else { return nil }
         return
@@ -44,6 +50,11 @@ enum PendingWork {
         case .action(let name, let input):
             do { try kind.validate(input: input, of: kind.names.action(name)) } catch {
                 return "the input of action \"\(name)\" cannot be decoded: \(error.message)"
+            }
+        case .creation(let input):
+            guard Payload(input) != .null else { return nil }
+            do { try kind.validate(input: input) } catch {
+                return "the actor's input cannot be decoded: \(error.message)"
             }
         case .message(let name, let body):
             do { try kind.queues[kind.names.queue(name)]?.validate(body: body) } catch {

@@ -5,7 +5,7 @@ import ApusProtocol
 package struct ActorMessage: Hashable, Sendable {
     /// Version 2 appends the trace context, and version 3 the work hash. Version 4 has the layout of version
     /// 3, and marks a one-way call. A message is written in the oldest version that can hold it.
-    package static let version: UInt8 = 4
+    package static let version: UInt8 = 5
     /// The maximum size of a body, input or output.
     package static let payloadBytesMax = 1 << 20
 
@@ -33,6 +33,9 @@ package struct ActorMessage: Hashable, Sendable {
     package var workHash: UInt64?
     /// Whether this call has no response. If it fails, it is returned like an undeliverable message.
     package var isOneWay: Bool = false
+    /// Whether the sender's own program lacks the target's kind, so that waiting for a deploy is pointless.
+    /// Such a message is encoded as the byte 5, followed by its usual encoding.
+    package var hasUnregisteredTarget: Bool = false
 
     package init(sender: ActorAddress, target: ActorAddress, actorID: ActorID, content: Content) {
         self.sender = sender
@@ -78,6 +81,7 @@ package struct ActorMessage: Hashable, Sendable {
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: byteCount)
+        if hasUnregisteredTarget { writer.byte(5) }
         writer.byte(isOneWay ? 4 : workHash != nil ? 3 : encodedTrace != nil ? 2 : 1)
         writer.address(sender)
         writer.address(target)
@@ -115,8 +119,9 @@ package struct ActorMessage: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ActorMessage {
         var reader = ByteReader(bytes)
-        let version = try reader.byte()
-        guard 1...Self.version ~= version else {
+        let first = try reader.byte()
+        let version = first == 5 ? try reader.byte() : first
+        guard 1...4 ~= version else {
             throw .version(what: "actor message", found: UInt64(version), newest: UInt64(Self.version))
         }
         let sender = try reader.address()
@@ -146,7 +151,7 @@ package struct ActorMessage: Hashable, Sendable {
         case let tag: throw .unknown(what: "message content", value: UInt64(tag))
         }
         var message = ActorMessage(sender: sender, target: target, actorID: actorID, content: content)
-        message.isOneWay = version == 4
+        (message.isOneWay, message.hasUnregisteredTarget) = (version == 4, first == 5)
         if version > 2 {
             message.workHash = try reader.fixed(UInt64.self)
             message.encodedTrace = try reader.optional { reader throws(WireError) in try reader.blob() }
