@@ -75,6 +75,7 @@ package protocol ActorKindDefinition: Sendable {
         connections: (any ConnectionSource)?
     ) -> any ActorInstance
     var migrations: [SQL] { get }
+    var migrationChecksums: MigrationChecksums { get }
     var attributeSchema: AttributeSchema { get }
     /// Decodes a stored state and returns its encoded `AttributeRecord`; nil if the kind has no attributes.
     func attributes(ofState state: [UInt8]?) throws -> [UInt8]?
@@ -131,6 +132,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let retention: RetentionPolicy
     let shortestRetention: Duration?
     let migrations: [SQL]
+    let migrationChecksums: MigrationChecksums
     let attributeTable = AttributeTable<Definition>()
     let stateLayout = ValueLayout.of(Definition.State.self)
     let performers: [String: Performer]
@@ -160,6 +162,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         options.idle = min(options.idle, shortestRetention ?? options.idle)
         self.options = options
         migrations = definition.migrations
+        migrationChecksums = MigrationChecksums(migrations)
         var performers: [String: Performer] = [:]
         var asyncPerformers: [String: AsyncPerformer] = [:]
         var validators: [String: Validator] = [:]

@@ -198,7 +198,7 @@ package final class StateCoding: Sendable {
 
     // MARK: Reporting
 
-    /// Returns true once for each unread path, so that the log mentions it once.
+    /// Returns true once for each unread path or other problem, so that the log mentions it once.
     package func isFirstReport(of path: String) -> Bool {
         reportedPaths.withLock { $0.count < Self.reportedPathsMax && $0.insert(path).inserted }
     }

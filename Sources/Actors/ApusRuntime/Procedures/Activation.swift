@@ -47,9 +47,10 @@ struct Activation: ActorProcedure {
         guard !created.destroys, !woken.destroys else {
             throw ActorError(.actorDestroyed, "actor \(address) destroyed itself during creation")
         }
+        let checksums = try actor.compatibility.reviewMigrations(isNewActor: true)
         try writeFirstRecord(at: time, replacing: tombstone, wake: .interrupted) {
             var operations: [TurnOperation] = input.map { [.set(.input, $0)] } ?? []
-            operations += parts.traces.create(in: trace, actor)
+            operations += parts.traces.create(in: trace, actor) + checksums
             operations += created.operations + woken.operations + actor.sending(posts)
             // A client that lost the response must learn from its retry that it created the actor (A13).
             guard let request else { return operations }
@@ -100,8 +101,12 @@ struct Activation: ActorProcedure {
         if isUpdated { actor.addToCommit([.set(.state, actor.instance.encodedState)]) }
         parts.attributes.refresh(actor, hasNewState: isUpdated)
         actor.compatibility.reportUnreadState()
+        let checksums = try actor.compatibility.reviewMigrations(isNewActor: false)
         migrate(isInterrupted: hasStagedChange) { failure in
-            if failure == nil { shard.counters.wakes += 1 }
+            if failure == nil {
+                shard.counters.wakes += 1
+                actor.addToCommit(checksums)
+            }
             wake()
         }
     }

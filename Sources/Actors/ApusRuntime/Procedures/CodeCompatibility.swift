@@ -2,6 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
+import ApusStorage
 import ApusWorkflowCore
 import Logging
 
@@ -77,6 +78,27 @@ struct CodeCompatibility: ActorProcedure {
             shard.logger.warning(
                 "\(address): \(problem), whose value is kept; \(StateCoding.remedy(forUnread: path))")
         }
+    }
+
+    /// Reports the SQL migrations that were edited after this actor applied them. The actor keeps running.
+    /// - Returns: the operations to record once the pending migrations have succeeded.
+    func reviewMigrations(isNewActor: Bool) throws -> [TurnOperation] {
+        guard !actor.kind.migrations.isEmpty, shard.store.formatVersion >= .v4 else { return [] }
+        let checksums = actor.kind.migrationChecksums
+        let stored = isNewActor ? nil : try actor.storage.item([], in: .migration)
+        var (problems, updated) = checksums.compare(with: stored, applied: .max)
+        if !problems.isEmpty {
+            // A restore may have replaced the database with a version from before the edited migration.
+            let applied = ActorDatabase.migrationCount(try parts.database.pages.page(1))
+            (problems, updated) = checksums.compare(with: stored, applied: applied)
+        }
+        for problem in problems {
+            actor.replayCheck?.add(problem)
+            if actor.kind.stateCoding.isFirstReport(of: problem) {
+                shard.logger.error("\(address): \(problem)")
+            }
+        }
+        return updated == stored ? [] : [.put(.migration, id: [], updated)]
     }
 
     /// Blocks the next due schedules that this code cannot fire, and reports all work that must wait.

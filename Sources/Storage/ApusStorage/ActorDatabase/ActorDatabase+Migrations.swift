@@ -25,12 +25,17 @@ extension ActorDatabase {
     /// Returns whether all migrations are applied. Reads only the first page.
     /// - Throws: if the database has more migrations applied than the code declares.
     package static func isMigrated(_ firstPage: [UInt8]?, to count: Int) throws(DatabaseError) -> Bool {
+        let version = migrationCount(firstPage)
+        try check(version: version, against: count)
+        return version == count
+    }
+
+    /// Returns the number of applied migrations.
+    package static func migrationCount(_ firstPage: [UInt8]?) -> Int {
         // The file format has the user version in bytes 60 to 63, big-endian.
-        let version = firstPage.map { page in
+        firstPage.map { page in
             Int(Int32(truncatingIfNeeded: page[60..<64].reduce(0) { $0 << 8 | Int($1) }))
-        }
-        try check(version: version ?? 0, against: count)
-        return version ?? 0 == count
+        } ?? 0
     }
 
     private static func check(version: Int, against count: Int) throws(DatabaseError) {

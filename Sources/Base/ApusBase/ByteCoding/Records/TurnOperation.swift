@@ -57,6 +57,8 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     /// The limits whose keys hash to the partition (`LimitHeader`, `LimitEntry`); identifier: the key, then
     /// the position of the entry's request.
     case limit = 20
+    /// The checksums of the applied SQL migrations (`MigrationChecksums`); one item with an empty identifier.
+    case migration = 30
 
     /// Whether its items belong to the partition itself (`TurnOperation.ofPartition`), not to an actor.
     package var isPartitionLevel: Bool {
