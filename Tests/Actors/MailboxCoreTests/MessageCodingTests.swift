@@ -45,8 +45,8 @@ struct MessageCodingTests {
             }
             #expect(throws: WireError.self) { try ActorMessage.decode(whole + [0]) }
         }
-        #expect(throws: WireError.version(what: "actor message", found: 5, newest: 4)) {
-            try ActorMessage.decode([5])
+        #expect(throws: WireError.version(what: "actor message", found: 6, newest: 5)) {
+            try ActorMessage.decode([6])
         }
         #expect(throws: WireError.unknown(what: "message content", value: 5)) {
             try ActorMessage.decode(Self.head + [5])

@@ -102,7 +102,7 @@ final class ActionPart: ActorPart, ActionOwner {
         do {
             if action.identity != nil { try loadTurnResults(host) }
             // As for other actions, invalid input does not use up the key.
-            if request.request.clientKey != nil, action.httpRequest == nil {
+            if request.request.clientKey != nil || request.isStoredCall, action.httpRequest == nil {
                 try host.turns.validate { try host.kind.validate(input: input.bytes, of: action.name) }
             }
             guard host.isActive else { throw ActorError.moved }
