@@ -29,18 +29,31 @@ extension ActorReference {
         action path: KeyPath<Definition.Actions, ActorStreamAction<Definition, Input, Value>>
     ) -> BoundStreamAction<Input, Value> { self[dynamicMember: path] }
 
-    /// A reference whose `create` and `destroy` are the built-in methods, even if actions have these names.
+    /// A reference whose built-in methods, such as `destroy`, apply even if actions have their names.
     public var builtIn: Self {
         var reference = self
         reference.prefersBuiltIns = true
         return reference
     }
 
+    /// Rejects a built-in read that would silently skip the effect of an action with its name. A query needs
+    /// no such check, because code that uses its result does not compile with the built-in method.
+    func requireUnambiguous(read name: String) throws(ActorError) {
+        if Self.action(named: name) is any ChangingAction {
+            try requireUnambiguous(name, input: NoInput.self)
+        }
+    }
+
+    private static func action(named name: String) -> Any? {
+        Mirror(reflecting: DeclarationTable<Definition.Actions>.shared.group).descendant(name)
+    }
+
     /// Rejects a call of a built-in method whose name and argument also fit an action.
     func requireUnambiguous(_ name: String, input: Any.Type) throws(ActorError) {
         guard !prefersBuiltIns else { return }
-        let action = Mirror(reflecting: DeclarationTable<Definition.Actions>.shared.group).descendant(name)
-        guard let action = action as? any InputTaking, action.inputType == input else { return }
+        guard let action = Self.action(named: name) as? any InputTaking, action.inputType == input else {
+            return
+        }
         throw .badRequest(
             """
             `\(name)` is both an action of \(address.kind.name) and a built-in method; call \
@@ -50,8 +63,9 @@ extension ActorReference {
 }
 
 private protocol InputTaking { var inputType: Any.Type { get } }
+private protocol ChangingAction: InputTaking {}
 
-extension ActorAction: InputTaking { fileprivate var inputType: Any.Type { Input.self } }
-extension ActorAsyncAction: InputTaking { fileprivate var inputType: Any.Type { Input.self } }
+extension ActorAction: ChangingAction { fileprivate var inputType: Any.Type { Input.self } }
+extension ActorAsyncAction: ChangingAction { fileprivate var inputType: Any.Type { Input.self } }
 extension ActorQuery: InputTaking { fileprivate var inputType: Any.Type { NoInput.self } }
 extension ActorQueryWithInput: InputTaking { fileprivate var inputType: Any.Type { Input.self } }

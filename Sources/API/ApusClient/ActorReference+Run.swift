@@ -23,6 +23,7 @@ extension ActorReference {
 
     /// Returns the output of the run. Throws unless the run completed.
     private func end() async throws -> Payload {
+        try requireUnambiguous(read: "awaitRun")
         while true {
             do { return try await connection.perform(.awaitRun, on: address) } catch {
                 guard case .actor(let error) = error else { throw error }

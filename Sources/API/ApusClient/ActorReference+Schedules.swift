@@ -5,6 +5,7 @@ import ApusProtocol
 extension ActorReference {
     /// Returns the actor's schedules, ordered by their next time, without waking or creating the actor.
     public func schedules() async throws -> [ActorSchedule] {
+        try requireUnambiguous(read: "schedules")
         let document = try await unwrapped { () async throws(ClientError) in
             try await connection.describe(address)
         }
@@ -13,6 +14,7 @@ extension ActorReference {
 
     /// Returns the last 100 firings of the actor's schedules, newest first.
     public func firings() async throws -> [ActorFiring] {
+        try requireUnambiguous(read: "firings")
         let document = try await unwrapped { () async throws(ClientError) in
             try await connection.firings(address)
         }

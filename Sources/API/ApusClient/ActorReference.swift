@@ -178,6 +178,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
 
     /// Returns the actor's state and run status, without waking or creating the actor.
     public func snapshot() async throws -> ActorSnapshot<Definition.State> {
+        try requireUnambiguous(read: "snapshot")
         let document = try await unwrapped { () async throws(ClientError) in
             try await connection.describe(address)
         }
