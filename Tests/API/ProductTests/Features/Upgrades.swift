@@ -1,21 +1,31 @@
 import ApusBase
 
-/// Data and runs that start under the previous format version. The runner raises the version before the first
+/// Data and runs that start under an earlier format version. The runner raises the version before the first
 /// operation that needs it.
 struct Upgrades: Feature {
-    enum Operation: Codable { case bootstrapWithPreviousFormat, raiseFormatVersion }
+    enum Operation: Codable { case bootstrapWithVersion2, bootstrapWithVersion3, raiseFormatVersion }
+
+    /// The features that need no format version above 3.
+    static var featuresOfVersion3: [any Feature.Type] {
+        [
+            Agents.self, Approvals.self, Backups.self, Chats.self, ChildRuns.self, Connections.self,
+            Expiry.self,
+            IdempotencyKeys.self, Management.self, Migrations.self, Orders.self, Searches.self,
+            StreamedReplies.self, Streams.self, Traces.self, Users.self,
+        ]
+    }
 
     static var targets: [String] { [ActorKeys.deployment] }
 
     static func opening(_ dice: inout Dice) -> [Operation] {
-        dice.oneIn(4) ? [.bootstrapWithPreviousFormat] : []
+        dice.oneIn(2) ? [dice.oneIn(3) ? .bootstrapWithVersion2 : .bootstrapWithVersion3] : []
     }
     static func randomOperation(_ dice: inout Dice) -> Operation { .raiseFormatVersion }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { operation == .raiseFormatVersion }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
-        guard operation == .bootstrapWithPreviousFormat else { return }
-        actor.deployment.formatVersion = .v2
+        guard operation != .raiseFormatVersion else { return }
+        actor.deployment.formatVersion = operation == .bootstrapWithVersion2 ? .v2 : .v3
         try await actor.deployment.bootstrap()
     }
 }

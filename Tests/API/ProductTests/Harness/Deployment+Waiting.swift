@@ -55,14 +55,14 @@ extension Deployment {
         }
     }
 
-    /// Restarts the nodes without a limit on the format version, and waits until the version has risen.
-    func raiseFormatVersion() async throws {
-        guard formatVersion < .current else { return }
-        formatVersion = .current
+    /// Restarts the nodes with a higher limit on the format version, and waits until the version has risen.
+    func raiseFormatVersion(to version: FormatVersion) async throws {
+        guard formatVersion < version else { return }
+        formatVersion = version
         try await crashAndRestart()
         try await settle()
         let deadline = ContinuousClock.now + Self.timeout
-        while hosts.contains(where: { $0.store.formatVersion < .current }) {
+        while hosts.contains(where: { $0.store.formatVersion < version }) {
             try verify(.now < deadline, "the format version rises", "\(hosts.map(\.store.formatVersion))")
             try await Task.sleep(for: .milliseconds(20))
         }

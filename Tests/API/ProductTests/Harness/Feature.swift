@@ -22,7 +22,8 @@ protocol Feature: Sendable {
     static func opening(_ dice: inout Dice) -> [Operation]
     /// Operations at the end of a script, for each target. They unblock pending work and read results.
     static var closing: [Operation] { get }
-    /// Whether the operation keeps its invariants only under the current format version.
+    /// Whether the operation keeps its invariants only under the current format version, or under version 3
+    /// if `Upgrades.featuresOfVersion3` lists the feature.
     static func needsCurrentFormat(_ operation: Operation) -> Bool
 
     // MARK: Model
