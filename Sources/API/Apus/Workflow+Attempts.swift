@@ -24,7 +24,7 @@ extension Workflow {
         ephemeral: Bool = false, rollbackOnFailure: Bool = false,
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
-    ) async throws {
+    ) async throws -> VoidOrNotCodable {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             ephemeral: ephemeral,
@@ -53,7 +53,7 @@ extension Workflow {
         _ effect: @escaping @Sendable (StepAttempt) async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
-    ) async throws {
+    ) async throws -> VoidOrNotCodable {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure,

@@ -44,7 +44,7 @@ extension Workflow {
         ephemeral: Bool = false, rollbackOnFailure: Bool = false,
         _ effect: @escaping @Sendable () async throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
-    ) async throws {
+    ) async throws -> VoidOrNotCodable {
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
@@ -78,7 +78,7 @@ extension Workflow {
         _ effect: @escaping @Sendable () async throws -> Void,
         commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void,
         rollback: (@Sendable () async throws -> Void)? = nil
-    ) async throws {
+    ) async throws -> VoidOrNotCodable {
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,

@@ -1,0 +1,44 @@
+import ApusWorkflowCore
+
+/// The result of a step whose closure returns nothing, or returns a value that is not `Codable`.
+///
+/// Swift discards the value of a single-expression closure if no overload can return it. The compiler shows
+/// this name when you use such a result.
+public typealias VoidOrNotCodable = Void
+
+/// Unavailable subscripts that produce a clear compiler error for an action that the kind does not declare.
+extension ActionsOf {
+    @available(*, unavailable, message: "the kind has no action with this name, input and output")
+    @_disfavoredOverload
+    public subscript(dynamicMember name: String) -> (any Sendable...) -> ActionCall<NoOutput> {
+        { (_: any Sendable...) in ActionCall(name: .success(name), input: .success([])) }
+    }
+
+    @available(*, unavailable, message: "the kind has no action with this name, input and output")
+    @_disfavoredOverload
+    public subscript<Output>(dynamicMember name: String) -> (any Sendable...) -> ActionCall<Output> {
+        { (_: any Sendable...) in ActionCall(name: .success(name), input: .success([])) }
+    }
+}
+
+/// Unavailable overloads that produce a clear compiler error when a result is not `Codable`.
+extension Workflow {
+    @available(*, unavailable, message: "the result must be Codable")
+    @discardableResult
+    public mutating func step<Value>(
+        _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
+        retryIf: (@Sendable (any Error) -> Bool)? = nil,
+        timeout: Duration? = .seconds(30), ephemeral: Bool = false,
+        _ effect: @escaping @Sendable () async throws -> Value
+    ) async throws -> Value {
+        try await effect()
+    }
+
+    @available(*, unavailable, message: "the result must be Codable")
+    @discardableResult
+    public mutating func turn<Value>(
+        _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
+    ) async throws -> Value {
+        throw Unretryable("the result must be Codable")
+    }
+}
