@@ -35,6 +35,7 @@ enum NearlyRight {
         struct State: DurableState { var isDiscarded: Bool = false, constant: Constant? }
         struct Actions: Declarations {
             let destroy = Action<NoInput, NoOutput> { $0.state.isDiscarded = true }
+            let firings = Action<NoInput, NoOutput> { _ in }
         }
 
         private static let policy = RetentionPolicy(idle: .days(1))
@@ -80,6 +81,8 @@ struct NearMissTests {
         try await draft[action: \.destroy]()
         await #expect(throws: ActorError.self) { try await draft.destroy() }
         #expect(try await draft.snapshot().state.isDiscarded)
+        await #expect(throws: ActorError.self) { try await draft.firings() }
+        #expect(try await draft.builtIn.firings().isEmpty)
         try await draft.builtIn.destroy()
         await #expect(throws: ActorError.self) { try await draft.snapshot() }
         await node.stop()

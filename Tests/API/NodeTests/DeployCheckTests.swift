@@ -44,7 +44,7 @@ private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop
     }
 }
 
-private struct Original: Registry { let shelf = Shelf<String, Cursor>() }
+private struct Original: Registry { var shelf = Shelf<String, Cursor>() }
 private struct Changed: Registry { var shelf = Shelf<Int, NoState>() }
 
 @Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
@@ -88,6 +88,15 @@ struct DeployCheckTests {
             return check
         }
         #expect(try await check(Original()).hasPassed)
+        var edited = Original()
+        edited.shelf.migrations = ["CREATE TABLE books(title); -- reformatted"]
+        #expect(try await check(edited).hasPassed)
+        edited.shelf.migrations = ["CREATE TABLE books (title, author)"]
+        let edit: String = try await check(edited).problems.first?.reason ?? ""
+        try #require(edit.contains("migration 1 was edited"))
+        let accepted: String = "CREATE TABLE books (title, author) \(edit.split(separator: "`")[1])"
+        edited.shelf.migrations = [SQL(text: accepted, parameters: [])]
+        #expect(try await check(edited).hasPassed)
         var changed = Changed()
         changed.shelf.migrations.append("CREATE UNIQUE INDEX titles ON books (title)")
         let result = try await check(changed)

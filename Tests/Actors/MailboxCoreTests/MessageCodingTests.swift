@@ -40,6 +40,8 @@ struct MessageCodingTests {
             let whole = Self.head + bytes
             #expect(message.encoded() == whole, "\(content)")
             #expect(try ActorMessage.decode(whole) == message)
+            let marked = try ActorMessage.decode([5] + whole)
+            #expect(marked.hasUnregisteredTarget && marked.encoded() == [5] + whole)
             for count in whole.indices {
                 #expect(throws: WireError.self) { try ActorMessage.decode(Array(whole[..<count])) }
             }

@@ -31,13 +31,15 @@ struct KindSchema {
             return (coding, table)
         }
         if !migrations.isEmpty { table.entries[Self.versionKey] = "\(migrations.count)" }
-        for (number, sql) in zip(1..., kind.migrations) {
-            let text = sql.text.split(whereSeparator: \.isWhitespace).joined(separator: " ")
-            table.entries["migration \(number)"] = String(XXH64.hash(Array(text.utf8)), radix: 16)
+        for (number, checksum) in zip(1..., kind.migrationChecksums.checksums) {
+            table.entries["migration \(number)"] = checksum
         }
         let declared = kind.declaration(shape)
         table.add(declared.input, at: "input")
-        for (key, type) in kind.otherStoredTypes { table.add(shape(type), at: key) }
+        for (key, type) in kind.otherStoredTypes {
+            let state = key == "connection state" ? type as? any DurableState.Type : nil
+            table.add(shape(type), at: key, renames: state.map { StateCoding($0).renames } ?? [])
+        }
         for (noun, members, stored) in [
             ("action", declared.actions, kind.names.actions), ("queue", declared.queues, kind.names.queues),
         ] {

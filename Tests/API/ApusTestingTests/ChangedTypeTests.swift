@@ -1,0 +1,152 @@
+import ApusActorCore
+import ApusBase
+import ApusClient
+import ApusProtocol
+import ApusRuntime
+import Testing
+
+@testable import Apus
+@testable import ApusTesting
+
+private struct Recipient<Value: Codable & Sendable>: DurableActor {
+    typealias Input = Value
+    struct State: DurableState { var notes: [String] = [] }
+    struct Queues: Declarations { let mail = Queue<Value>() }
+    struct Actions: Declarations {
+        let echo = Action<Value, String> { _, value in "\(value)" }
+        let echoLater = AsyncAction<Value, String> { _, value in "\(value)" }
+    }
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.loop("mail") { loop in
+            let value = try await loop.next("read", from: \.mail).body
+            try await loop.turn("note") { $0.state.notes.append("\(value)") }
+        }
+    }
+}
+
+private struct Rejected: Codable {
+    init(from decoder: any Decoder) throws { throw Unretryable("invalid") }
+}
+
+/// The key selects the operation.
+private struct Author: DurableActor {
+    static let keys: [String] = ["send", "call", "async", "start"]
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let (key, kind) = (workflow.key.parts[0], \Post<String>.recipient)
+        switch key {
+        case "call": try await workflow.call(key, kind, key) { $0.echo("text") }
+        case "async": try await workflow.call(key, kind, key) { $0.echoLater("text") }
+        case "start": _ = try await workflow.start(key, kind, key, input: "text")
+        default:
+            for text in ["a", "b", "c"] { try await workflow.send(text, text, to: \.mail, of: kind, key) }
+        }
+    }
+}
+
+private struct Post<Value: Codable & Sendable>: Registry {
+    let recipient = Recipient<Value>(), author = Author()
+}
+private struct AuthorOnly: Registry { let author = Author() }
+
+private protocol Counting: Defaulted { mutating func advance() }
+
+private struct Pages: Counting {
+    var page: Int = 0
+    mutating func advance() { page += 1 }
+}
+
+private struct UndeclaredRename: Counting {
+    var sheet: Int = 0
+    mutating func advance() { sheet += 1 }
+}
+
+private struct DeclaredRename: Counting, DurableState {
+    static let propertyChanges: [PropertyChange] = [.renamed("leaf", formerly: "page")]
+    var leaf: Int = 0
+    mutating func advance() { leaf += 10 }
+}
+
+private struct Reader<Count: Counting>: DurableActor {
+    typealias PerConnectionState = Count
+    struct Queues: Declarations { let stop = Queue<Bool>() }
+
+    func run(_ workflow: inout Workflow<Self>) async throws -> Count {
+        try await workflow.loop("pages", state: Count()) { loop, count in
+            if try await loop.next("stop", from: \.stop).body { return .done(count) }
+            count.advance()
+            return .again
+        }
+    }
+}
+
+private struct Library<Count: Counting>: Registry { let reader = Reader<Count>() }
+
+@Suite("Changed types outside the state", .timeLimit(.minutes(1)))
+struct ChangedTypeTests {
+    @Test("Messages and calls wait for code that has their kind and decodes them", arguments: [false, true])
+    func messagesWait(lacksKind: Bool) async throws {
+        let node = try await TestNode(Post<String>())
+        // The messages stay in their outboxes until the deploy.
+        _ = await node.restartableHost.instance.host.holdMessages(for: .seconds(60))
+        for key in Author.keys {
+            try await node.client.author(key).create()
+            while try await node.client.author(key).snapshot().run?.status == "running" { await Task.yield() }
+        }
+        // The second owner repeats the stored calls.
+        for _ in 1...2 {
+            if lacksKind {
+                try await node.deploy(switchingTo: AuthorOnly()).settle()
+            } else {
+                try await node.deploy(switchingTo: Post<Int>()).settle()
+                #expect(try await node.client.recipient("send").snapshot().run?.status == "stalled")
+            }
+        }
+        for _ in 1...2 { try await node.deploy(switchingTo: Post<String>()).settle() }
+        for key in Author.keys {
+            #expect(try await node.client.author(key).snapshot().run?.status == "completed", "\(key)")
+        }
+        #expect(try await node.client.recipient("send").snapshot().state.notes == ["a", "b", "c"])
+    }
+
+    @Test("A value that a custom decoder rejects fails its call at once")
+    func rejectedValuesDoNotWait() async throws {
+        let node = try await TestNode(Post<Rejected>())
+        try await node.client.author("call").create()
+        try await node.settle()
+        #expect(try await node.client.author("call").snapshot().run?.status == "failed")
+    }
+
+    @Test("A loop state keeps unread properties, and follows declared renames")
+    func loopState() async throws {
+        let node = try await TestNode(Library<Pages>())
+        let reader = node.client.reader("a")
+        func iterate<Count: Counting>(with _: Count.Type) async throws {
+            _ = try await node.deploy(switchingTo: Library<Count>())
+            for _ in 1...2 { try await reader.send(false, to: \.stop) }
+            try await node.settle()
+        }
+        try await iterate(with: Pages.self)
+        try await iterate(with: UndeclaredRename.self)
+        try await iterate(with: DeclaredRename.self)
+        try await iterate(with: Pages.self)
+        try await reader.send(true, to: \.stop)
+        #expect(try await reader.awaitRun().page == 24)
+    }
+
+    @Test("A connection state keeps unread properties, and follows declared renames")
+    func connectionState() throws {
+        let key = ConnectionKey(id: ConnectionID(rawValue: 1), number: 1, subject: "ada")
+        var record = ConnectionRecord(key, user: "ada", since: Timestamp(rawValue: 0))
+        func update<Count: Counting>(with _: Count.Type) throws {
+            var connection = ActorConnection<Reader<Count>>(record)
+            connection.state.advance()
+            record = try connection.record()
+        }
+        try update(with: Pages.self)
+        try update(with: UndeclaredRename.self)
+        try update(with: DeclaredRename.self)
+        #expect(String(decoding: record.state, as: UTF8.self) == #"{"page":11,"sheet":1}"#)
+    }
+}
