@@ -72,6 +72,7 @@ package protocol ActorKindDefinition: Sendable {
     func validate(input: [UInt8], of action: String) throws(ActorError)
     func makeInstance(
         key: ActorKey, database: any DatabaseSource, streams: any StreamSource, blobs: any BlobSource,
+        queues: any QueueSource,
         connections: (any ConnectionSource)?
     ) -> any ActorInstance
     var migrations: [SQL] { get }
@@ -225,10 +226,12 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
 
     func makeInstance(
         key: ActorKey, database: any DatabaseSource, streams: any StreamSource, blobs: any BlobSource,
+        queues: any QueueSource,
         connections: (any ConnectionSource)?
     ) -> any ActorInstance {
         TypedInstance(
-            self, key: key, database: database, streams: streams, blobs: blobs, connections: connections)
+            self, key: key, database: database, streams: streams, blobs: blobs, queues: queues,
+            connections: connections)
     }
 }
 
@@ -286,19 +289,22 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     let database: any DatabaseSource
     let streams: any StreamSource
     let blobs: any BlobSource
+    let queues: any QueueSource
     let connections: (any ConnectionSource)?
     /// Protected by a lock, because user code can read `workflow.state` on any thread.
     private let live: Mutex<LiveState>
 
     init(
         _ kind: KindDefinition<Definition>, key: ActorKey, database: any DatabaseSource,
-        streams: any StreamSource, blobs: any BlobSource, connections: (any ConnectionSource)?
+        streams: any StreamSource, blobs: any BlobSource, queues: any QueueSource,
+        connections: (any ConnectionSource)?
     ) {
         self.kind = kind
         self.key = key
         self.database = database
         self.streams = streams
         self.blobs = blobs
+        self.queues = queues
         self.connections = connections
         live = Mutex(LiveState(state: Definition.State(), memory: kind.definition.makeMemory(), encoded: []))
     }

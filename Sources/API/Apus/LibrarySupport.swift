@@ -1,3 +1,4 @@
+import ApusActorCore
 import ApusBase
 import ApusProtocol
 
@@ -7,6 +8,11 @@ package protocol CleanupHook: Sendable {
     func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws
     /// Whether the actor waits for a person's decision, so that retention must not delete it.
     func awaitsApproval(in db: Database) throws -> Bool
+}
+
+/// Gives a turn access to the actor's queued messages.
+package protocol QueueSource: AnyObject, Sendable {
+    var mailbox: MailboxCore { get }
 }
 
 package protocol ApprovalSource {
@@ -20,7 +26,7 @@ extension TypedInstance: ApprovalSource {
     }
 }
 
-/// The handling of a workflow turn that exceeds the size limit of the state or of a record.
+/// The handling of a workflow turn or commit that exceeds the size limit of the state or of a record.
 package enum OversizedTurn {
     /// Whether such a turn of the current task fails. By default, it stalls the run.
     @TaskLocal package static var fails: Bool = false
@@ -63,4 +69,15 @@ package enum CountedEvent: Sendable { case answerCompleted, answerFailed, approv
 extension Turn {
     /// Counts an event, unless the turn fails.
     package mutating func count(_ event: CountedEvent) { effects.countedEvents.append(event) }
+
+    /// Replaces the reasons for which searches and metrics report that the actor needs attention.
+    package mutating func report(attention reasons: Set<AttentionReason>) { effects.attention = reasons }
+
+    /// Returns the messages in a queue that are not delayed, as they were before this turn.
+    package func waitingMessages(
+        in queue: KeyPath<Definition.Queues, some Declared>
+    ) throws -> [(number: UInt64, body: [UInt8])] {
+        instance.queues.mailbox.messages(in: try DeclarationTable<Definition.Queues>.shared.name(queue))
+            .filter { $0.visibleAt <= now.rawValue }.map { ($0.number, $0.body) }
+    }
 }

@@ -159,6 +159,7 @@ package final class StepRequest: Sendable {
     package let isRollback: Bool
     package let limit: StepLimit?
     package let formerName: String?
+    package let failsIfOversized: Bool
 
     init(
         name: String, scope: WorkflowCore.Node, retry: RetryPolicy, retryIf: (@Sendable (any Error) -> Bool)?,
@@ -168,6 +169,7 @@ package final class StepRequest: Sendable {
         limit: StepLimit? = nil, formerName: String? = nil
     ) {
         self.formerName = formerName
+        failsIfOversized = commit != nil && OversizedTurn.fails
         self.limit = limit
         self.name = name
         self.scope = scope
@@ -203,6 +205,7 @@ package final class StepRequest: Sendable {
         rollsBackFailure = false
         isRollback = true
         formerName = nil
+        failsIfOversized = false
     }
 }
 

@@ -238,6 +238,8 @@ package struct TurnEffects: Sendable {
     package var blobs: [BlobChange] = []
     package var connections: [ConnectionChange] = []
     package var countedEvents: [CountedEvent] = []
+    /// All reasons why the actor now needs attention, or nil if the turn does not report them.
+    package var attention: Set<AttentionReason>?
     /// Applies the turn's changes to the actor's `memory`. Call it when the turn can no longer fail.
     package var keepMemory: (@Sendable () -> Void)?
     package var destroys = false
@@ -250,6 +252,6 @@ package struct TurnEffects: Sendable {
     package var isEmpty: Bool {
         state == nil && broadcasts.isEmpty && messages.isEmpty && posts.isEmpty && schedules.isEmpty
             && streams.isEmpty && connections.isEmpty && !destroys && isKept == nil && decisions.isEmpty
-            && blobs.isEmpty
+            && blobs.isEmpty && attention == nil
     }
 }

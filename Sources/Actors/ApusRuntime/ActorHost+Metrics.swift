@@ -6,7 +6,7 @@ extension ActorHost {
     package func metrics() async -> [NodeMetric] {
         let now = shards[0].time.clock.reading().wall
         return await counts() + delays() + flowControlMetrics()
-            + runCounts.metrics(of: servedPartitions(), in: store, at: now)
+            + runCounts.metrics(of: servedPartitions(), in: store, kinds: shards[0].kinds, at: now)
     }
 
     private func delays() async -> [NodeMetric] {

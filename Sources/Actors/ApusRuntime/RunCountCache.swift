@@ -1,3 +1,4 @@
+import Apus
 import ApusActorCore
 import ApusBase
 import ApusProtocol
@@ -11,6 +12,8 @@ actor RunCountCache {
     private struct PartitionCounts {
         var position: LogPosition
         var runs: [String: [String: Int]] = [:]
+        /// By kind and reason, the number of actors that need attention.
+        var attention: [String: [String: Double]] = [:]
         /// By kind and queue, the time at which the oldest message became available.
         var oldestMessages: [String: [String: UInt64]] = [:]
     }
@@ -26,7 +29,8 @@ actor RunCountCache {
     private var counting: Task<Void, Never>?
 
     func metrics(
-        of partitions: [PartitionID], in store: any HostStore, at now: Timestamp
+        of partitions: [PartitionID], in store: any HostStore, kinds: [String: any ActorKindDefinition],
+        at now: Timestamp
     ) async -> [NodeMetric] {
         if counting == nil, validUntil <= .now {
             counting = Task { [known = surveys] in
@@ -34,7 +38,7 @@ actor RunCountCache {
                 let found = try? await Thread.run(name: "apus-census") {
                     // Skip unreadable partitions. Requests to their actors report the error.
                     partitions.reduce(into: [PartitionID: PartitionCounts]()) {
-                        $0[$1] = try? Self.survey($1, store, known[$1])
+                        $0[$1] = try? Self.survey($1, store, kinds, known[$1])
                     }
                 }
                 (surveys, cost) = (found ?? [:], .now - began)
@@ -46,14 +50,20 @@ actor RunCountCache {
     }
 
     private static func survey(
-        _ partition: PartitionID, _ store: any HostStore, _ last: PartitionCounts?
+        _ partition: PartitionID, _ store: any HostStore, _ kinds: [String: any ActorKindDefinition],
+        _ last: PartitionCounts?
     ) throws(StoreError) -> PartitionCounts {
         var survey = PartitionCounts(position: store.appliedPosition(of: partition))
         if let last, last.position == survey.position { return last }
         let index = try store.index(of: partition)
         survey.runs = try index.counts(with: []).counts.statuses
         for kind in survey.runs.keys {
-            try index.forEachMessage(of: kind) { bytes in
+            for reason in AttentionReason.allCases {
+                let count = try AttentionFilter(reason: reason, kinds: kinds).actors(of: kind, in: index)
+                    .count
+                if count > 0 { survey.attention[kind, default: [:]][reason.rawValue] = Double(count) }
+            }
+            try index.forEachMessage(of: kind) { _, bytes in
                 guard let message = try? QueuedMessage.decode(bytes) else { return }
                 let known = survey.oldestMessages[kind]?[message.queue] ?? .max
                 survey.oldestMessages[kind, default: [:]][message.queue] = min(
@@ -66,7 +76,9 @@ actor RunCountCache {
     private func gauges(at now: UInt64) -> [NodeMetric] {
         var runs: [String: [String: Double]] = [:]
         var ages: [String: [String: Double]] = [:]
+        var attention: [String: [String: Double]] = [:]
         for survey in surveys.values {
+            attention.merge(survey.attention) { $0.merging($1, uniquingKeysWith: +) }
             for (kind, counts) in survey.runs {
                 runs[kind, default: [:]].merge(counts.mapValues(Double.init), uniquingKeysWith: +)
             }
@@ -76,6 +88,10 @@ actor RunCountCache {
             }
         }
         return Self.gauges("apus_runs", "Stored runs, by kind and status.", "status", runs)
+            + Self.gauges(
+                "apus_actors_needing_attention",
+                "Actors with a failed answer, an open approval or dead letters, by kind and reason.",
+                "reason", attention)
             + Self.gauges(
                 "apus_oldest_message_age_seconds", "Age of the oldest waiting message, by kind and queue.",
                 "queue", ages)

@@ -106,6 +106,9 @@ extension ClusterService: ActorSearching {
     /// Queries all owners concurrently. Like `list`, it fails instead of omitting a partition.
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
         guard maps.formatVersion >= .v3 else { throw .searchNeedsUpgrade }
+        if try search.filter.attentionReason() != nil, maps.formatVersion < .v4 {
+            throw .attentionNeedsUpgrade
+        }
         for attempt in 0..<3 {
             // A new owner serves a partition shortly after the map has changed.
             if attempt > 0 { try? await Task.sleep(for: .milliseconds(100 * attempt)) }

@@ -80,6 +80,8 @@ public struct ActorFilter: Hashable, Sendable {
     public var errorType: String?
     /// Whether the run has an error: it failed, retries a step, has a failed branch, or is stalled or parked.
     public var isFailing: Bool?
+    /// Selects actors that need attention for this reason: `failedAnswer`, `approval` or `deadLetters`.
+    public var attention: String?
     /// The earliest creation time, inclusive.
     public var createdAfter: SearchTime?
     /// The upper bound of the creation time, exclusive.

@@ -7,7 +7,7 @@ import { format, parse } from "./json.js"
 
 const conditions = [
   "kind", "status", "prefix", "step", "error", "errorType", "failing", "older", "newer", "createdAfter",
-  "createdBefore", "parent", "q",
+  "createdBefore", "parent", "q", "attention",
 ]
 
 /**

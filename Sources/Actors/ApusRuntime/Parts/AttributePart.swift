@@ -2,10 +2,13 @@ import Apus
 import ApusBase
 import ApusStorage
 
-/// Stores an actor's search attributes in the record of each turn that changes them.
+/// Stores an actor's search attributes and reasons for attention in the record of each turn
+/// that changes them.
 final class AttributePart: ActorPart {
     /// The encoded `AttributeRecord` as it is stored.
     private var stored: [UInt8]?
+    /// The stored reasons for attention, or nil until a turn of this activation has reported them.
+    private(set) var attention: Set<AttentionReason>?
 
     var record: AttributeRecord? { stored.flatMap { try? AttributeRecord.decode($0) } }
 
@@ -45,6 +48,16 @@ final class AttributePart: ActorPart {
 
     /// Below format version 3 the turn succeeds without its attributes. The backfill adds them later.
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
+        if let reasons = effects.attention, host.admission.version >= .v4 {
+            for reason in AttentionReason.stored where reasons.contains(reason) != attention?.contains(reason)
+            {
+                turn.operations.append(
+                    reasons.contains(reason)
+                        ? .put(.attention, id: reason.itemID, AttentionReason.itemValue)
+                        : .delete(.attention, id: reason.itemID))
+            }
+            attention = reasons
+        }
         guard let new = effects.attributes, new != stored, host.admission.version >= .v3 else { return }
         stored = new
         turn.operations.append(Self.operation(new))

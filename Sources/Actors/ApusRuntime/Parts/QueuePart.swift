@@ -30,7 +30,9 @@ extension QueueHost {
 }
 
 /// The queues of an actor. Messages come from clients, from other actors, and from the actor's own turns.
-final class QueuePart: ActorPart {
+///
+/// `@unchecked Sendable`: user code reads `mailbox` only in a turn, while all other work of the actor waits.
+final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     static let messagesPerRecordMax = QueuedMessage.numbersPerRecord
     /// How many messages from other actors a parked actor's queue accepts beyond its capacity. A full queue
     /// would block all later messages from the sender's partition.

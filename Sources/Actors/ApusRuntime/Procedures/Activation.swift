@@ -13,7 +13,7 @@ struct Activation: ActorProcedure {
     private func makeInstance() -> any ActorInstance {
         actor.kind.makeInstance(
             key: address.key, database: parts.database.connection, streams: parts.streams, blobs: parts.blobs,
-            connections: parts.connections)
+            queues: parts.queues, connections: parts.connections)
     }
 
     /// A node of an earlier release would drop the migration count, so the migrations would run again.

@@ -16,6 +16,11 @@ extension CommandCondition {
         }
         guard let filter else { return nil }
         let shard = actor.partition.shard
+        if let reason = try filter.attentionReason(),
+            try !AttentionFilter(reason: reason, kinds: shard.kinds).matches(actor)
+        {
+            return .skipped("the actor no longer matches the filter")
+        }
         var search = ActorSearch(filter)
         search.now = actor.partition.now(shard.reading).rawValue
         var compiled = try CompiledSearch(search, shard.kinds.mapValues(\.attributeSchema))

@@ -138,6 +138,8 @@ extension ActorImage.Item {
         case .message: fits = try id == TurnOperation.itemID(QueuedMessage.decode(body).number)
         case .page where id == PageItems.countID: fits = try PageItems.count(body) < .max
         case .page: fits = try TurnOperation.itemNumber(id) < UInt32.max && body.count == PageDelta.pageBytes
+        case .attention:
+            fits = body == AttentionReason.itemValue && AttentionReason.stored.contains { $0.itemID == id }
         case .retention: fits = id == ActorImage.keptID
         case .actionTurn:
             _ = try ActionTurn.decode(body)

@@ -311,7 +311,8 @@ struct StepRunner {
     ) {
         // The stored result cannot be decoded. The run is about to stall, which ends the step.
         if error is RunClosed { return }
-        guard let reason = RunTurns.stallReason(for: error) else {
+        let fails = step.request.failsIfOversized && (error as? ActorError)?.code == "too_large"
+        guard !fails, let reason = RunTurns.stallReason(for: error) else {
             return fail(
                 step, run.host.turns.failureRecord(of: error), timedOut: false, after: (bytes, result))
         }

@@ -13,6 +13,10 @@ extension ActorHost: ActorSearching {
         if !search.attributeNames.isEmpty, store.formatVersion < .v3 {
             throw .upgradePending("searching by attribute", needs: .v3)
         }
+        let attention = try search.filter.attentionReason().map {
+            AttentionFilter(reason: $0, kinds: shards[0].kinds)
+        }
+        if attention != nil, store.formatVersion < .v4 { throw .attentionNeedsUpgrade }
         var owned: [PartitionID] = []
         for shard in shards {
             owned += await shard.executor.run { shard.partitions.values.filter(\.isTakenOver).map(\.id) }
@@ -24,7 +28,7 @@ extension ActorHost: ActorSearching {
         let found: IndexSearch
         do {
             found = try await searchGate.run { [store] in
-                var found = IndexSearch(compiled)
+                var found = IndexSearch(compiled, attention: attention)
                 for (partition, entries) in live {
                     try found.search(store.index(of: partition), live: entries)
                 }

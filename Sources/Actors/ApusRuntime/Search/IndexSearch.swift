@@ -13,13 +13,15 @@ struct IndexSearch {
     private static let postingsPerReadMax = 4_096
 
     private var compiled: CompiledSearch
+    private let attention: AttentionFilter?
     private(set) var page: PageCollector
     private(set) var counter: GroupCounter?
     private(set) var unindexed = 0
     /// The actors of the current partition that were tested already.
     private var tested: Set<ActorID> = []
 
-    init(_ compiled: CompiledSearch) {
+    init(_ compiled: CompiledSearch, attention: AttentionFilter? = nil) {
+        self.attention = attention
         self.compiled = compiled
         page = PageCollector(compiled.search)
         counter = compiled.search.groupings.map(GroupCounter.init)
@@ -30,7 +32,7 @@ struct IndexSearch {
         if compiled.search.needsOnlyCounts { return try count(index, live: live) }
         let counts = try index.counts(with: []).counts
         tested.removeAll(keepingCapacity: true)
-        for entry in live {
+        for entry in live where attention == nil {
             tested.insert(entry.id)
             if let filter = compiled.filter(for: entry.address.kind.name) { try test(entry, filter) }
         }
@@ -40,6 +42,14 @@ struct IndexSearch {
             // Hide this count from key-scoped callers, because it reveals actors outside their scope.
             if compiled.usesAttributes, !filter.schema.isEmpty, compiled.search.keyPatterns.isEmpty {
                 unindexed += max(0, total - (counts.signatures[kind]?[filter.schema.signature] ?? 0))
+            }
+            if let actors = try attention?.actors(of: kind, in: index) {
+                for entry in live where actors.contains(entry.id) {
+                    tested.insert(entry.id)
+                    try test(entry, filter)
+                }
+                try test(Array(actors), index, filter)
+                continue
             }
             guard byStatus.keys.contains(where: filter.includes) else { continue }
             try search(index, filter, statuses: statuses(byStatus.keys), total: total)

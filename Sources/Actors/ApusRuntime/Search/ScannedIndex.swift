@@ -32,10 +32,16 @@ struct ScannedIndex: PartitionIndex {
         (counts, entries(of: actors, withAttributes: false))
     }
 
-    func postings(in ranges: [IndexRange], isDescending: Bool, limit: Int) -> [[Posting]] {
+    func postings(in ranges: [IndexRange], isDescending: Bool, limit: Int) throws(StoreError) -> [[Posting]] {
         var lists = ranges.map { _ in [Posting]() }
         for entry in all.values where entry.address.kind.name == ranges.first?.kind {
-            for term in entry.terms {
+            var terms = entry.terms
+            if let range = ranges.first, range.field == .attention {
+                terms = try store.items(of: entry.id, in: partition, space: .attention).map {
+                    IndexRange.attention($0.id, of: range.kind).prefix + KeyCoding.encode(entry.address.key)
+                }
+            }
+            for term in terms {
                 for (index, range) in ranges.enumerated() where term.starts(with: range.prefix) {
                     let suffix = Array(term.dropFirst(range.prefix.count))
                     if range.contains(suffix: suffix) {
@@ -52,9 +58,11 @@ struct ScannedIndex: PartitionIndex {
 
     func entries(of actors: [ActorID], withAttributes: Bool) -> [IndexEntry] { actors.compactMap { all[$0] } }
 
-    func forEachMessage(of kind: String, _ visit: ([UInt8]) -> Void) throws(StoreError) {
+    func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError) {
         for entry in all.values where entry.address.kind.name == kind {
-            for item in try store.items(of: entry.id, in: partition, space: .message) { visit(item.body) }
+            for item in try store.items(of: entry.id, in: partition, space: .message) {
+                visit(entry.id, item.body)
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ extension ActorFilter {
 
     static let parameterNames = [
         "kind", "status", "prefix", "step", "error", "errorType", "failing", "older", "newer", "createdAfter",
-        "createdBefore", "parent", "q", "missing",
+        "createdBefore", "parent", "q", "missing", "attention",
     ]
 
     /// Adds the condition of one parameter.
@@ -37,6 +37,11 @@ extension ActorFilter {
         case "error": try Self.set(&error, name, to: value)
         case "q": try Self.set(&text, name, to: value.trimmed)
         case "failing": try Self.set(&isFailing, name, to: Bool(value.lowercased()), "true or false")
+        case "attention":
+            let reason = AttentionReason.allCases.first {
+                $0.rawValue.lowercased() == value.trimmed.lowercased()
+            }
+            try Self.set(&attention, name, to: reason?.rawValue, "failedAnswer, approval or deadLetters")
         case "parent":
             try Self.set(
                 &parent, name, to: ActorAddress(path: value)?.description, "an actor address: kind/key")
@@ -49,6 +54,14 @@ extension ActorFilter {
             attributes.append(try AttributeCondition(parameter: name.dropFirst(5), text: value))
         }
         return true
+    }
+
+    /// Parses `attention`, which a program can set to any text.
+    package func attentionReason() throws(ActorError) -> AttentionReason? {
+        guard let attention else { return nil }
+        var parsed = ActorFilter()
+        _ = try parsed.set("attention", to: attention)
+        return parsed.attention.flatMap(AttentionReason.init)
     }
 
     private static let ages = "a duration such as 90s, 15m, 1h or 2d"
@@ -71,7 +84,7 @@ extension ActorFilter {
             ("older", olderSeconds.map(Self.age)), ("newer", newerSeconds.map(Self.age)),
             ("prefix", keyPrefix), ("step", step), ("error", error), ("errorType", errorType),
             ("failing", isFailing.map { "\($0)" }), ("createdAfter", createdAfter?.text),
-            ("createdBefore", createdBefore?.text), ("parent", parent), ("q", text),
+            ("createdBefore", createdBefore?.text), ("parent", parent), ("q", text), ("attention", attention),
         ]
         var all = kinds.sorted().map { ("kind", $0) } + statuses.sorted().map { ("status", $0) }
         all += single.compactMap { name, value in value.map { (name, $0) } }

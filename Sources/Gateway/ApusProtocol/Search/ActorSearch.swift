@@ -169,5 +169,7 @@ extension ActorService {
 }
 
 extension ActorError {
+    package static let attentionNeedsUpgrade: ActorError = upgradePending(
+        "the filter \"attention\"", needs: .v4)
     package static let searchNeedsUpgrade = upgradePending("this search", needs: .v3)
 }

@@ -31,6 +31,11 @@ struct FilterOptions: ParsableArguments {
     @Flag(help: "Select runs that have an error: failed, retrying, stalled or parked ones.")
     var failing = false
 
+    @Option(
+        help: ArgumentHelp(
+            "Select actors that need attention: failedAnswer, approval or deadLetters.", valueName: "reason"))
+    var attention: String?
+
     @Option(help: ArgumentHelp("Select runs whose error contains this text.", valueName: "text"))
     var error: String?
 
@@ -76,7 +81,7 @@ struct FilterOptions: ParsableArguments {
             let single = [
                 ("prefix", prefix), ("step", step), ("failing", failing ? "true" : nil), ("error", error),
                 ("errorType", errorType), ("older", older), ("newer", newer), ("createdAfter", createdAfter),
-                ("createdBefore", createdBefore), ("parent", parent), ("q", search),
+                ("createdBefore", createdBefore), ("parent", parent), ("q", search), ("attention", attention),
             ]
             var parameters = kind.map { ("kind", $0) } + status.map { ("status", $0) }
             parameters += single.compactMap { name, value in value.map { (name, $0) } }

@@ -55,7 +55,7 @@ final class FakeHost: TurnHost {
         parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true, connections: kind.connections)
         instance = kind.makeInstance(
             key: address.key, database: parts.database.connection, streams: parts.streams, blobs: parts.blobs,
-            connections: parts.connections)
+            queues: parts.queues, connections: parts.connections)
         try instance.restore(state: self.stored.state)
         if stored != nil { try parts.restore(self) }
     }

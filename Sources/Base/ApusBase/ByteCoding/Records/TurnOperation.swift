@@ -59,6 +59,8 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     case limit = 20
     /// The checksums of the applied SQL migrations (`MigrationChecksums`); one item with an empty identifier.
     case migration = 30
+    /// The reasons why a chat needs attention; identifier: the name of the `AttentionReason`.
+    case attention = 29
 
     /// Whether its items belong to the partition itself (`TurnOperation.ofPartition`), not to an actor.
     package var isPartitionLevel: Bool {

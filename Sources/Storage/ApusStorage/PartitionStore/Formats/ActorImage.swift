@@ -28,7 +28,9 @@ package struct ActorImage: Hashable, Sendable {
 
     /// Messages come last because a parked actor still receives them, and they must not shift the positions
     /// of the other items.
-    package static let spaces: [ItemSpace] = [.page, .history, .actionTurn, .schedule, .retention, .message]
+    package static let spaces: [ItemSpace] = [
+        .page, .history, .actionTurn, .schedule, .retention, .attention, .message,
+    ]
     /// The ID of the item that exempts the actor from its kind's retention policy. Images include no other
     /// `.retention` item.
     package static let keptID: [UInt8] = [2]

@@ -25,7 +25,7 @@ package struct IndexEntry: Hashable, Sendable {
             attributes: attributes.flatMap { try? AttributeRecord.decode($0) })
     }
 
-    /// All terms of the actor, except for `queued`.
+    /// All terms of the actor, except for `queued` and `attention`.
     package var terms: [[UInt8]] {
         let terms = IndexTerms(kind: address.kind.name, key: KeyCoding.encode(address.key))
         return [IndexRange.keys(of: terms.kind).prefix + terms.key] + terms.of(run, createdAt: createdAt)
@@ -39,6 +39,8 @@ struct IndexTerms {
     let key: [UInt8]
 
     var queued: [UInt8] { term(.queued(of: kind)) }
+
+    func attention(_ itemID: [UInt8]) -> [UInt8] { term(.attention(itemID, of: kind)) }
 
     func of(_ run: RunFacts?, createdAt: UInt64) -> [[UInt8]] {
         guard let run else { return [] }

@@ -30,6 +30,8 @@ package struct IndexRange: Hashable, Sendable {
         case signature
         /// Actors with queued messages.
         case queued
+        /// Qualifier: the name of an `AttentionReason`.
+        case attention
     }
 
     /// Sorts after every value and every key.
@@ -57,6 +59,9 @@ package struct IndexRange: Hashable, Sendable {
     package static func keys(of kind: String) -> Self { Self(.key, kind) }
     package static func errors(of kind: String) -> Self { Self(.error, kind) }
     package static func queued(of kind: String) -> Self { Self(.queued, kind) }
+    package static func attention(_ itemID: [UInt8], of kind: String) -> Self {
+        Self(.attention, kind, itemID + [0])
+    }
     package static func created(of kind: String) -> Self { Self(.created, kind, hasValue: true) }
     package static func status(_ name: String, of kind: String) -> Self {
         Self(.status, kind, name.utf8 + [0])

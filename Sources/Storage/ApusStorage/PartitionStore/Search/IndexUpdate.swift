@@ -13,6 +13,8 @@ struct IndexUpdate {
     private var inserted: [(term: [UInt8], actor: ActorID)] = []
     /// Actors whose queues may have become empty or non-empty.
     private var queues: [(term: [UInt8], actor: ActorID)] = []
+    /// Actors whose reasons for attention are indexed after their items have been written.
+    private var attention: [(terms: IndexTerms, actor: ActorID)] = []
     /// The change of the partition's counts.
     private(set) var counts = IndexCounts()
 
@@ -26,12 +28,14 @@ struct IndexUpdate {
             let row = SearchTable.Row(
                 terms: terms, createdAt: time, run: change.run,
                 attributes: change.items[Self.attributeItem] ?? nil)
+            if change.touches(.attention) { attention.append((terms, change.id)) }
             return insert(row, of: change.id, mayHaveMessages: change.touches(.message))
         }
         let hasRun = change.isDestroyed || change.run != nil
         let hasAttributes = change.isDestroyed || change.touches(.attributes)
         let hasQueues = change.isDestroyed || change.touches(.message)
-        guard hasRun || hasAttributes || hasQueues,
+        let hasAttention = change.isDestroyed || change.touches(.attention)
+        guard hasRun || hasAttributes || hasQueues || hasAttention,
             let row = try table.row(of: change.id, withRun: hasRun, withAttributes: hasAttributes)
         else { return }
         if hasRun {
@@ -41,6 +45,10 @@ struct IndexUpdate {
         if hasAttributes {
             replace(row.attributes, with: change.items[Self.attributeItem] ?? nil, row, change.id)
         }
+        if hasAttention {
+            deleted += try table.attentionItems(of: change.id).map(row.terms.attention)
+            if !change.isDestroyed { attention.append((row.terms, change.id)) }
+        }
         if hasQueues { queues.append((row.terms.queued, change.id)) }
     }
 
@@ -48,10 +56,14 @@ struct IndexUpdate {
     mutating func add(existing actor: ActorID) throws(SQLiteError) {
         guard let row = try table.row(of: actor, withRun: true, withAttributes: true) else { return }
         insert(row, of: actor, mayHaveMessages: true)
+        attention.append((row.terms, actor))
     }
 
     /// Writes the collected terms. Call it after writing the changes to the other tables.
     mutating func write() throws(SQLiteError) {
+        for (terms, actor) in attention {
+            inserted += try table.attentionItems(of: actor).map { (terms.attention($0), actor) }
+        }
         for queue in queues {
             if try table.hasMessages(queue.actor) {
                 inserted.append(queue)

@@ -11,7 +11,7 @@ package protocol PartitionIndex: Sendable {
     /// Returns the index entries of `actors`, omitting actors that do not exist.
     func entries(of actors: [ActorID], withAttributes: Bool) throws(StoreError) -> [IndexEntry]
     /// Visits the encoded messages in all queues of a kind.
-    func forEachMessage(of kind: String, _ visit: ([UInt8]) -> Void) throws(StoreError)
+    func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError)
 }
 
 extension PartitionIndex {
@@ -49,7 +49,7 @@ struct StoredIndex: PartitionIndex {
         }
     }
 
-    func forEachMessage(of kind: String, _ visit: ([UInt8]) -> Void) throws(StoreError) {
+    func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError) {
         for posting in try postings(in: .queued(of: kind)) {
             var first: [UInt8] = []
             while true {
@@ -58,7 +58,7 @@ struct StoredIndex: PartitionIndex {
                         from: first, through: nil, of: posting.actor, space: .message,
                         limit: Self.messagesPerRead)
                 }
-                for item in items ?? [] { visit(item.body) }
+                for item in items ?? [] { visit(posting.actor, item.body) }
                 guard items?.count == Self.messagesPerRead, let last = items?.last else { break }
                 first = last.id + [0]
             }

@@ -102,6 +102,17 @@ struct SearchTable {
         return try row.step()
     }
 
+    /// Returns the identifiers of an actor's items in `ItemSpace.attention`.
+    func attentionItems(of actor: ActorID) throws(SQLiteError) -> [[UInt8]] {
+        let rows = try connection.statement("SELECT id FROM item WHERE actor = ?1 AND space = ?2")
+        defer { rows.reset() }
+        try rows.bind(Int64(bitPattern: actor.rawValue), at: 1)
+        try rows.bind(Int64(ItemSpace.attention.rawValue), at: 2)
+        var identifiers: [[UInt8]] = []
+        while try rows.step() { identifiers.append(rows.blob(at: 0)) }
+        return identifiers
+    }
+
     /// Counts the terms of each status and each signature.
     func counts() throws(SQLiteError) -> IndexCounts {
         var counts = IndexCounts()

@@ -1,0 +1,43 @@
+import Apus
+import ApusActorCore
+import ApusBase
+import ApusStorage
+
+/// Finds the actors that need attention for one reason.
+struct AttentionFilter: Sendable {
+    let reason: AttentionReason
+    let kinds: [String: any ActorKindDefinition]
+
+    func actors(of name: String, in index: any PartitionIndex) throws(StoreError) -> Set<ActorID> {
+        guard reason == .deadLetters else {
+            return Set(try index.postings(in: .attention(reason.itemID, of: name)).map(\.actor))
+        }
+        // The code determines which queues hold dead letters, so the index cannot have a term for them.
+        guard let kind = kinds[name], kind.queues.values.contains(where: { $0.rules.deadLetter != nil })
+        else { return [] }
+        var found: Set<ActorID> = []
+        try index.forEachMessage(of: name) { actor, bytes in
+            guard !found.contains(actor), let message = try? QueuedMessage.decode(bytes) else { return }
+            if kind.isDeadLetterQueue(message.queue) { found.insert(actor) }
+        }
+        return found
+    }
+
+    func matches(_ actor: DescribedActor) throws -> Bool {
+        guard reason != .deadLetters else {
+            let kind = kinds[actor.address.kind.name]
+            return try actor.mailbox().counts.contains { $1 > 0 && kind?.isDeadLetterQueue($0) == true }
+        }
+        if case .live(let live) = actor, let known = live.parts.attributes.attention {
+            return known.contains(reason)
+        }
+        return try actor.store.item(reason.itemID, of: actor.id, in: actor.partition.id, space: .attention)
+            != nil
+    }
+}
+
+extension ActorKindDefinition {
+    fileprivate func isDeadLetterQueue(_ storedName: String) -> Bool {
+        queues.values.contains { $0.rules.deadLetter == names.queue(storedName) }
+    }
+}
