@@ -40,6 +40,14 @@ public struct ChatMessage: Hashable, Sendable, Codable {
         parts.compactMap { if case .toolCall(let call) = $0 { call } else { nil } }
     }
 
+    /// Whether the message contains a call or a result of a tool that Anthropic runs itself.
+    package var hasServerToolParts: Bool {
+        parts.contains { part in
+            guard case .opaque(let fields) = part, fields.provider == "anthropic" else { return false }
+            return fields.json["type"]?.string?.contains("_tool_") == true
+        }
+    }
+
     /// The tool results in `parts`, in order.
     public var toolResults: [ToolResult] {
         parts.compactMap { if case .toolResult(let result) = $0 { result } else { nil } }

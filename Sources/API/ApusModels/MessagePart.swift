@@ -1,3 +1,5 @@
+import ApusBase
+
 /// One part of a message.
 public enum MessagePart: Hashable, Sendable {
     case text(String)
@@ -70,6 +72,8 @@ public struct ToolResult: Hashable, Sendable, Codable {
     public var content: String
     /// Whether the tool call failed.
     public var isError: Bool
+    /// The images and other files that the tool returned.
+    public var files: [Blob]?
 
     /// Creates the result of the tool call with `callID`.
     public init(callID: String, content: String, isError: Bool = false) {

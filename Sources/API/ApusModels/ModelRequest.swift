@@ -24,6 +24,8 @@ public struct ModelRequest: Hashable, Sendable {
     public var outputTokensMax: Int?
     /// The sampling temperature, or `nil` for the provider's default.
     public var temperature: Double?
+    /// The contents of the files in `messages`, by blob ID. A workflow loads them before each attempt.
+    public var fileContents: [String: [UInt8]] = [:]
 
     /// Creates a request. Each parameter sets the property of the same name.
     public init(

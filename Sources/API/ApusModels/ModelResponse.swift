@@ -22,6 +22,8 @@ public struct ModelResponse: Hashable, Sendable, Codable {
     public var finishReason: FinishReason
     /// The tokens of this call, or zero if the provider reported none.
     public var usage: TokenUsage
+    /// Whether the provider paused its own tools, and continues when it receives this message back.
+    public var isPaused: Bool?
 
     /// Creates a response that contains the generated message.
     public init(message: ChatMessage, finishReason: FinishReason, usage: TokenUsage = TokenUsage()) {

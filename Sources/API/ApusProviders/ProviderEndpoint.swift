@@ -46,6 +46,9 @@ struct ProviderEndpoint: Sendable {
         onDelta: ModelDeltaHandler
     ) async throws -> ModelResponse {
         var call = HTTPCall("POST", url, headers: headers, body: body.bytes, timeout: nil)
+        // llama.cpp closes a connection after a stream without announcing it, which fails the next request on
+        // that connection. Without TLS, a new connection costs almost nothing.
+        if url.lowercased().hasPrefix("http:") { call.headers["connection"] = "close" }
         for (name, value) in settings.headers { call.headers[name.lowercased()] = value }
         call.headers["Content-Type"] = "application/json"
         call.headers["Accept"] = "text/event-stream"

@@ -160,7 +160,7 @@ struct ProviderTests {
         let attempt = StepAttempt(run: [1], path: HistoryPath([.name("model")]), number: 1)
         let codes = await StepAttempt.run(attempt) {
             Task {
-                let model = API.openAI.model(server.url)
+                let model = OpenAIModel("m", baseURL: server.url, headers: ["Connection": "keep-alive"])
                 return [await failure(model, [.user("a")])?.code, await failure(model, [.user("!")])?.code]
             }
         }.value

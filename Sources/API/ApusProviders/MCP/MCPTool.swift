@@ -82,6 +82,16 @@ public struct MCPToolResult: Hashable, Sendable, Codable {
     /// Whether the tool failed. ``text`` then explains the failure.
     public var isError: Bool
 
+    /// The binary content. It is not encoded, so that the result remains small enough for a run's history.
+    package var files: [File] = []
+
+    package struct File: Hashable, Sendable {
+        package var contentType: String?
+        package var bytes: [UInt8]
+    }
+
+    private enum CodingKeys: CodingKey { case text, structuredContent, isError }
+
     /// The text, followed by the structured output unless the text already contains its values.
     package var modelText: String {
         func isShown(_ json: RawJSON) -> Bool {
@@ -100,6 +110,13 @@ public struct MCPToolResult: Hashable, Sendable, Codable {
             let resource = item["resource"] ?? item
             let label = (resource["uri"] ?? resource["mimeType"])?.string ?? "content omitted"
             return resource["text"]?.string ?? "[\(item["type"]?.string ?? "unknown"): \(label)]"
+        }
+        for item in fields["content"]?.elements ?? [] {
+            let resource = (item["resource"] ?? item).fields
+            guard let text = (resource["data"] ?? resource["blob"])?.string,
+                let data = Data(base64Encoded: text, options: .ignoreUnknownCharacters)
+            else { continue }
+            files.append(File(contentType: resource["mimeType"]?.string, bytes: Array(data)))
         }
         structuredContent = fields["structuredContent"]
         text = texts.isEmpty ? structuredContent?.description ?? "" : texts.joined(separator: "\n")

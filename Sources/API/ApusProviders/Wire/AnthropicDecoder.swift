@@ -9,6 +9,7 @@ package struct AnthropicDecoder: ResponseDecoder {
     /// The position in `blocks` for each index that the server has used.
     private var blockPositions: [Int: Int] = [:]
     private var stopReason: String?
+    private var containerID: RawJSON?
     /// The latest value of each counter. `message_delta` may repeat only some of them.
     private var counts: [String: Int] = [:]
 
@@ -24,6 +25,7 @@ package struct AnthropicDecoder: ResponseDecoder {
             // The message of a programmatic tool call arrives whole.
             let message = fields["message"]?.fields ?? [:]
             stopReason = message["stop_reason"]?.nonEmptyString
+            containerID = message["container"]?["id"]
             var deltas = count(message["usage"])
             for (index, block) in (message["content"]?.elements ?? []).enumerated() {
                 deltas += try start(block, at: index)
@@ -45,6 +47,7 @@ package struct AnthropicDecoder: ResponseDecoder {
             return blocks[place].consume(fields["delta"]?.fields ?? [:])
         case "message_delta":
             stopReason = fields["delta"]?["stop_reason"]?.nonEmptyString ?? stopReason
+            containerID = fields["delta"]?["container"]?["id"] ?? containerID
             return count(fields["usage"])
         case "message_stop": hasEnded = true
         case "error": throw ModelError(body: json.bytes, status: nil)
@@ -71,8 +74,11 @@ package struct AnthropicDecoder: ResponseDecoder {
 
     private mutating func count(_ json: RawJSON?) -> [ModelDelta] {
         guard let fields = json?.fields else { return [] }
+        let iterations = fields["iterations"]?.elements ?? []
         for name in Self.inputCounters + ["output_tokens"] {
-            counts[name] = max(counts[name] ?? 0, fields[name]?.tokenCount ?? 0)
+            // The top-level counters exclude the iterations that compact the conversation.
+            let total = iterations.reduce(0) { $0 + ($1[name]?.tokenCount ?? 0) }
+            counts[name] = max(counts[name] ?? 0, fields[name]?.tokenCount ?? 0, min(total, 1 << 30))
         }
         counts["thinking"] =
             fields["output_tokens_details"]?["thinking_tokens"]?.tokenCount ?? counts["thinking"]
@@ -102,8 +108,15 @@ package struct AnthropicDecoder: ResponseDecoder {
                 blocks.contains { $0.callID != nil } ? .toolCalls : .stop
             default: .other
             }
-        let parts = blocks.flatMap { $0.parts(isCutShort: !reason.isNormal) }
-        return ModelResponse(
+        var parts = blocks.flatMap { $0.parts(isCutShort: !reason.isNormal) }
+        if let containerID {
+            parts.append(
+                .opaque(
+                    ProviderFields(provider: AnthropicRequest.containerProvider, json: ["id": containerID])))
+        }
+        var response = ModelResponse(
             message: ChatMessage(role: .assistant, parts: parts), finishReason: reason, usage: usage)
+        if stopReason == "pause_turn", response.message.toolCalls.isEmpty { response.isPaused = true }
+        return response
     }
 }

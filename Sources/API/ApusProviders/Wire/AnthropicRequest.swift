@@ -4,6 +4,8 @@ import ApusModels
 package struct AnthropicRequest {
     /// The value of `ProviderFields.provider`.
     static let provider = "anthropic"
+    /// The provider of the part that names the container in which server tools run.
+    static let containerProvider: String = "anthropic-container"
 
     private let model: String
     private let defaultOutputTokensMax: Int
@@ -35,28 +37,41 @@ package struct AnthropicRequest {
                 ("model", .string(model)),
                 ("max_tokens", .integer(request.outputTokensMax ?? defaultOutputTokensMax)),
                 ("system", request.system.flatMap { Self.isBlank($0) ? nil : .string($0) }),
-                ("messages", .array(Self.messages(request.messages, caches: cachesPrompts))),
+                ("messages", .array(Self.messages(of: request, caches: cachesPrompts))),
                 ("stream", .boolean(true)),
                 ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
                 ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
                 ("temperature", request.temperature.map(RawJSON.number)),
-                ("output_config", config),
+                ("output_config", config), ("container", Self.container(of: request.messages)),
             ], adding: extraBody)
+    }
+
+    /// Returns the container of the unfinished turn. The container of an earlier turn may have expired.
+    private static func container(of messages: [ChatMessage]) -> RawJSON? {
+        for case .opaque(let fields) in messages.reversed().prefix(while: { $0.role != .user }).flatMap(
+            \.parts)
+        where fields.provider == containerProvider {
+            return fields.json["id"]
+        }
+        return nil
     }
 
     /// Converts messages, and merges consecutive messages with the same role. The API requires all tool
     /// results to be in the message that directly follows their calls.
-    private static func messages(_ messages: [ChatMessage], caches: Bool) -> [RawJSON] {
+    private static func messages(of request: ModelRequest, caches: Bool) -> [RawJSON] {
         var turns: [(isAssistant: Bool, blocks: [RawJSON])] = []
         var ids = CallIDs()
-        for message in messages {
+        for message in request.messages {
             let isAssistant = message.role == .assistant
             // The API rejects a message that is empty or has only reasoning, which a stop can leave behind.
-            guard !isBlank(message.text) || !message.toolCalls.isEmpty || !message.toolResults.isEmpty else {
+            guard
+                !isBlank(message.text) || !message.toolCalls.isEmpty || !message.toolResults.isEmpty
+                    || !message.files.isEmpty || message.hasServerToolParts
+            else {
                 continue
             }
             if turns.last?.isAssistant != isAssistant { turns.append((isAssistant, [])) }
-            turns[turns.count - 1].blocks += blocks(of: message.parts, ids: &ids)
+            turns[turns.count - 1].blocks += blocks(of: message.parts, in: request, ids: &ids)
         }
         // A marker on the last block caches the whole request. Unlike the top-level form, gateways accept it.
         if caches, turns.last?.isAssistant == false, let last = turns[turns.count - 1].blocks.popLast() {
@@ -67,7 +82,9 @@ package struct AnthropicRequest {
         }
     }
 
-    private static func blocks(of parts: [MessagePart], ids: inout CallIDs) -> [RawJSON] {
+    private static func blocks(
+        of parts: [MessagePart], in request: ModelRequest, ids: inout CallIDs
+    ) -> [RawJSON] {
         var (results, blocks) = ([RawJSON](), [RawJSON]())
         for (index, part) in parts.enumerated() {
             switch part {
@@ -95,12 +112,14 @@ package struct AnthropicRequest {
                 let content = isBlank(result.content) && result.isError ? "Error" : result.content
                 results.append([
                     "type": "tool_result", "tool_use_id": ids[result.callID],
-                    "content": isBlank(content) ? nil : .string(content),
+                    "content": request.content(content, files: result.files, as: \.anthropicBlock)
+                        ?? (isBlank(content) ? nil : .string(content)),
                     "is_error": result.isError ? .boolean(true) : nil,
                 ])
             case .opaque(let fields) where fields.provider == provider && fields.json["type"] != nil:
                 blocks.append(fields.json)
-            case .text, .opaque: break
+            case .text, .opaque:
+                if let blob = part.blob { blocks.append(FileContent(blob, in: request).anthropicBlock) }
             }
         }
         return results + blocks

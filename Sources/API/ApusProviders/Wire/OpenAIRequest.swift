@@ -1,3 +1,4 @@
+import ApusBase
 import ApusModels
 
 /// Writes the body of a streamed chat completions request.
@@ -19,7 +20,7 @@ package struct OpenAIRequest {
 
     package func body(of request: ModelRequest) -> RawJSON {
         let system = request.system.map { Self.message("system", .string($0)) }
-        let messages = (system.map { [$0] } ?? []) + request.messages.flatMap(Self.messages)
+        let messages = (system.map { [$0] } ?? []) + Self.messages(of: request)
         let hasTools = !request.tools.isEmpty
         return .body(
             [
@@ -37,12 +38,33 @@ package struct OpenAIRequest {
         ["role": role, "content": content]
     }
 
-    private static func messages(_ message: ChatMessage) -> [RawJSON] {
+    private static func messages(of request: ModelRequest) -> [RawJSON] {
+        var (all, files) = ([RawJSON](), [Blob]())
+        for (index, message) in request.messages.enumerated() {
+            all += messages(message, in: request)
+            files += message.toolResults.flatMap { $0.files ?? [] }
+            // A tool message can contain only text, and no other message may separate the results.
+            guard request.messages.dropFirst(index + 1).first?.role != .tool,
+                let content = request.content(
+                    "[The tools returned these files:]", files: files, as: \.completionsPart)
+            else { continue }
+            all.append(Self.message("user", content))
+            files = []
+        }
+        return all
+    }
+
+    private static func messages(_ message: ChatMessage, in request: ModelRequest) -> [RawJSON] {
         guard message.role != .assistant else { return assistant(message).map { [$0] } ?? [] }
         let results = message.toolResults.map { result -> RawJSON in
             // The protocol has no flag for a failed call.
             let content = result.isError ? "Error: \(result.content)" : result.content
             return ["role": "tool", "tool_call_id": .string(result.callID), "content": .string(content)]
+        }
+        if let content = request.content(
+            message.text, files: message.parts.compactMap(\.blob), as: \.completionsPart)
+        {
+            return results + [Self.message("user", content)]
         }
         return results + (message.text.isEmpty ? [] : [Self.message("user", .string(message.text))])
     }

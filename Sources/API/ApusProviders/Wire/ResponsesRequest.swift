@@ -17,7 +17,8 @@ package struct ResponsesRequest {
         return .body(
             [
                 ("model", .string(model)), ("instructions", request.system.map(RawJSON.string)),
-                ("input", .array(request.messages.flatMap(Self.items))), ("stream", .boolean(true)),
+                ("input", .array(request.messages.flatMap { Self.items(of: $0, in: request) })),
+                ("stream", .boolean(true)),
                 ("store", .boolean(false)), ("include", .array(["reasoning.encrypted_content"])),
                 ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
                 ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
@@ -27,7 +28,7 @@ package struct ResponsesRequest {
             ], adding: extraBody)
     }
 
-    private static func items(of message: ChatMessage) -> [RawJSON] {
+    private static func items(of message: ChatMessage, in request: ModelRequest) -> [RawJSON] {
         var items: [RawJSON] = []
         for part in message.parts {
             switch part {
@@ -50,7 +51,8 @@ package struct ResponsesRequest {
                 let output = result.isError ? "Error: \(result.content)" : result.content
                 items.append([
                     "type": "function_call_output", "call_id": .string(result.callID),
-                    "output": .string(output),
+                    "output": request.content(output, files: result.files, as: \.responsesPart)
+                        ?? .string(output),
                 ])
             case .opaque(let fields) where fields.provider == provider:
                 // Fields without a type, such as `phase`, belong to the preceding text.
@@ -59,7 +61,9 @@ package struct ResponsesRequest {
                 } else if let text = items.popLast() {
                     items.append(text.setting(["phase": fields.json["phase"]]))
                 }
-            case .text, .opaque: break
+            case .text, .opaque:
+                guard let blob = part.blob else { continue }
+                items.append(["role": "user", "content": [FileContent(blob, in: request).responsesPart]])
             }
         }
         // The API rejects reasoning that nothing follows.

@@ -1,0 +1,106 @@
+import ApusBase
+import ApusModels
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// A file in a form that models can read.
+enum FileContent {
+    case image(type: String, base64: String)
+    case pdf(name: String, base64: String)
+    /// A text file, or a note that tells the model why it cannot see the file.
+    case text(String)
+
+    /// Classifies a file by its content, because providers reject an image whose declared type is wrong.
+    init(_ blob: Blob, in request: ModelRequest) {
+        let label =
+            "The file \(blob.name.map { "\"\($0)\" " } ?? "")(\(blob.contentType), \(blob.size) bytes)"
+        guard let bytes = request.fileContents[blob.id] else {
+            self = .text("[\(label) is omitted, because it was deleted or exceeds the size limit.]")
+            return
+        }
+        if let type = Self.imageType(of: bytes) {
+            self = .image(type: type, base64: Data(bytes).base64EncodedString())
+        } else if bytes.starts(with: "%PDF-".utf8) {
+            self = .pdf(name: blob.name ?? "document.pdf", base64: Data(bytes).base64EncodedString())
+        } else if let text = Self.text(
+            in: bytes, isDeclared: blob.contentType.lowercased().hasPrefix("text/"))
+        {
+            self = .text("[\(label) contains:]\n\(text)")
+        } else {
+            self = .text("[\(label) has a format that you cannot read.]")
+        }
+    }
+
+    private static func imageType(of bytes: [UInt8]) -> String? {
+        if bytes.starts(with: [0x89, 0x50, 0x4E, 0x47]) { return "image/png" }
+        if bytes.starts(with: [0xFF, 0xD8, 0xFF]) { return "image/jpeg" }
+        if bytes.starts(with: "GIF87a".utf8) || bytes.starts(with: "GIF89a".utf8) { return "image/gif" }
+        return bytes.starts(with: "RIFF".utf8) && bytes.dropFirst(8).starts(with: "WEBP".utf8)
+            ? "image/webp" : nil
+    }
+
+    /// Decodes UTF-8, or UTF-16 with a byte order mark. Invalid bytes of a declared text become U+FFFD.
+    private static func text(in bytes: [UInt8], isDeclared: Bool) -> String? {
+        if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) {
+            return String(bytes: bytes, encoding: .utf16)
+        }
+        guard !bytes.contains(0) else { return nil }
+        let content = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)
+        return isDeclared
+            ? String(decoding: content, as: UTF8.self) : String(validating: content, as: UTF8.self)
+    }
+
+    var anthropicBlock: RawJSON {
+        func source(_ type: String, _ data: String) -> RawJSON {
+            ["type": "base64", "media_type": .string(type), "data": .string(data)]
+        }
+        switch self {
+        case .image(let type, let data): return ["type": "image", "source": source(type, data)]
+        case .pdf(let name, let data):
+            return [
+                "type": "document", "title": .string(String(name.prefix(200))),
+                "source": source("application/pdf", data),
+            ]
+        case .text(let text): return ["type": "text", "text": .string(text)]
+        }
+    }
+
+    var completionsPart: RawJSON {
+        switch self {
+        case .image(let type, let data): ["type": "image_url", "image_url": ["url": Self.url(type, data)]]
+        case .pdf(let name, let data):
+            [
+                "type": "file",
+                "file": ["filename": .string(name), "file_data": Self.url("application/pdf", data)],
+            ]
+        case .text(let text): ["type": "text", "text": .string(text)]
+        }
+    }
+
+    var responsesPart: RawJSON {
+        switch self {
+        case .image(let type, let data):
+            ["type": "input_image", "image_url": Self.url(type, data), "detail": "auto"]
+        case .pdf(let name, let data):
+            ["type": "input_file", "filename": .string(name), "file_data": Self.url("application/pdf", data)]
+        case .text(let text): ["type": "input_text", "text": .string(text)]
+        }
+    }
+
+    private static func url(_ type: String, _ base64: String) -> RawJSON {
+        .string("data:\(type);base64,\(base64)")
+    }
+}
+
+extension ModelRequest {
+    /// Returns the content of a message or a tool result as a list of parts, or `nil` if it has no files.
+    func content(_ text: String, files: [Blob]?, as part: (FileContent) -> RawJSON) -> RawJSON? {
+        guard let files, !files.isEmpty else { return nil }
+        let texts: [FileContent] = text.allSatisfy(\.isWhitespace) ? [] : [.text(text)]
+        return .array((texts + files.map { FileContent($0, in: self) }).map(part))
+    }
+}
