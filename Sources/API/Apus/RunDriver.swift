@@ -223,6 +223,8 @@ package struct ForkRequest: Sendable {
         package var name: String
         /// Runs the branch's code in the given scope.
         package var body: @Sendable (WorkflowCore.Node) async throws -> RecordedValue
+        /// A branch runs in a task of its own, which does not inherit task-local values.
+        package let failsIfOversized: Bool = OversizedTurn.fails
     }
 
     package var name: String

@@ -15,6 +15,8 @@ private struct Altered: ChatModel {
     }
 }
 
+private struct Assignment: Codable { var task: String }
+
 @Suite("Chats recover without an operator", .timeLimit(.minutes(2)))
 struct ChatRecoveryTests {
     @Test(
@@ -57,12 +59,10 @@ struct ChatRecoveryTests {
         }
         let node = try await TestNode(model: model)
         for text in ["First", prompt] { try await node.ask(Prompt(text)) }
-        // A rejection directly after a completed answer is attributed to the new prompt.
-        #expect(try await node.ask("Hello").answer.status == (prompt == "answer" ? .failed : .completed))
         #expect(try await node.ask("Hello").answer.status == .completed)
         #expect(try await node.ask("Hello").answer.usage.attempts == 1)
         let sent = model.requests.last?.messages.map(\.text) ?? []
-        #expect(sent.first == "First")
+        #expect(sent.first == "First" && sent.contains(prompt) == (prompt != "BAD"))
         #expect(sent.joined().contains("weather") == (prompt == "tool"))
     }
 
@@ -84,7 +84,7 @@ struct ChatRecoveryTests {
         #expect(sent[1].last?.toolResults.last?.content.hasSuffix("tea") == true)
     }
 
-    @Test("A deploy can add, remove and change tools while an answer waits", arguments: 0..<4)
+    @Test("A deploy can add, remove and change tools while an answer waits", arguments: 0..<6)
     func deploy(change: Int) async throws {
         func set(_ name: String) -> Tool<Support> {
             .set(name) {
@@ -95,7 +95,7 @@ struct ChatRecoveryTests {
         }
         let old: [Tool<Support>] = [
             set("old"), .step("look", "") { (_: Int) in "seen" },
-            .workflow("hold", "") { (scope, _: Int) in
+            .workflow("hold", "") { (scope, _: Assignment) in
                 try await scope.step("reserve") {
                 } rollback: {
                 }
@@ -108,9 +108,13 @@ struct ChatRecoveryTests {
                 .turn("look", "") { (_, _: Int) in "other" },
                 .workflow("hold", "") { (_, _: City) in "other" },
             ],
-            [.workflow("look", "") { (_, _: Int) in "other" }, .step("hold", "") { (_: Int) in "other" }],
+            [
+                .workflow("look", "") { (_, _: Int) in "other" },
+                .step("hold", "") { (_: Assignment) in "other" },
+            ],
+            [.agent("hold", "", model: ScriptedModel())], [.agent("hold", "", kind: \Shop.support)],
         ]
-        let calls = ScriptedModel.Reply.call("look", ["value": 1]) + .call("hold", ["value": 1])
+        let calls = ScriptedModel.Reply.call("look", ["value": 1]) + .call("hold", ["task": "Wait"])
         let model = ScriptedModel(calls + .call("refund", ["value": 100]), .text("Done."))
         let node = try await TestNode(model: model) { $0.extraTools = old }
         let id = try #require(try await node.ask(Prompt("Go", id: "m")).toolUses.last?.id)
@@ -142,6 +146,83 @@ struct ChatRecoveryTests {
             "Go")
         #expect(exchange.toolUses.map(\.state) == [.failed, .failed])
         #expect(exchange.answer.status == .completed)
+    }
+
+    @Test("An oversized commit in a branch of a workflow tool is compensated and gives an error result")
+    func oversizedCommitFailsTheTool() async throws {
+        let effects = Effects()
+        let fill = Tool<Support>.workflow("fill", "") { (scope, _: NoInput) -> Void in
+            try await scope.sleep("first", for: .seconds(1))
+            try await scope.forEach("all", over: [1, 1_100_000], limit: 1) { branch, size -> Void in
+                try await branch.step("fetch") {
+                } commit: {
+                    $0.state.text = String(repeating: "x", count: size)
+                } rollback: {
+                    effects.perform("undo")
+                }
+            }
+        }
+        let node = try await TestNode(model: ScriptedModel(.call("fill"), .text("Sorry."))) {
+            $0.extraTools = [fill]
+        }
+        try await node.ask(Prompt("Go", id: "m"))
+        try await node.advance(by: .seconds(2))
+        let exchange = try await node.exchange("m")
+        #expect(exchange.toolUses.map(\.state) == [.failed] && exchange.answer.status == .completed)
+        #expect(effects.count("undo") == 2)
+    }
+
+    @Test("A stop also withdraws the prompts that wait in the queue")
+    func stopWithdrawsQueuedPrompts() async throws {
+        let model = ScriptedModel(.call("refund", ["value": 100]), .text("Fine."))
+        let node = try await TestNode(model: model)
+        try await node.ask("Go")
+        for id in ["a", nil] { _ = try await node.chat.send(Prompt("Close", id: id), to: \.prompts) }
+        #expect(try await node.chat.stop(.init(id: "a")) == ["a"])
+        #expect(try await node.chat.stop(nil).count == 2)
+        #expect(try await node.chat.request("Hello", to: \.prompts).text == "Fine.")
+        let exchanges = try await node.chat.transcript(nil).map { "\($0.prompt) \($0.answer.status)" }
+        #expect(exchanges == ["Go stopped", "Close stopped", "Close stopped", "Hello completed"])
+        #expect(!"\(model.requests)".contains("Close"))
+    }
+
+    @Test("A chat and a sub-agent continue a response that the provider paused")
+    func pausedResponseContinues() async throws {
+        struct Pausing: ChatModel {
+            func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
+                var response = ModelResponse(message: .assistant("Found."), finishReason: .stop)
+                if request.messages.last?.role == .user {
+                    response.message.parts = [
+                        .opaque(ProviderFields(provider: "anthropic", json: ["type": "server_tool_use"]))
+                    ]
+                    (response.finishReason, response.isPaused) = (.other, true)
+                } else if request.messages.count == 2, !request.tools.isEmpty {
+                    response.message.parts = [
+                        .toolCall(ToolCall(id: "1", name: "ask", arguments: #"{"task":"Go"}"#))
+                    ]
+                }
+                return response
+            }
+        }
+        let node = try await TestNode(model: Pausing()) {
+            $0.extraTools = [.agent("ask", "", model: Pausing())]
+        }
+        let exchange = try await node.ask("Go")
+        #expect(exchange.toolUses.map(\.output) == ["Found."])
+        #expect(exchange.answer.status == .completed && exchange.answer.usage.steps == 5)
+    }
+
+    @Test("A budget of one step can call tools, and a budget never changes the request of callModel")
+    func lastStepKeepsExplicitTools() async throws {
+        let model = ScriptedModel { _ in .call("extract") }
+        let extract = Tool<Support>.workflow("extract", "") { (scope, _: NoInput) -> Void in
+            let tools = [ToolDefinition(name: "city", description: "", input: City.self)]
+            _ = try await scope.callModel(
+                "own", model: model, ModelRequest(messages: [.user("Go")], tools: tools))
+        }
+        let node = try await TestNode(model: model) { $0.extraTools = [extract] }
+        for steps in 1...2 { try await node.ask(Prompt("Go", budget: Budget(steps: steps))) }
+        #expect(model.requests.map(\.toolChoice) == [.automatic, .automatic, .automatic])
     }
 
     @Test("Results that exceed the context window are shortened")

@@ -105,7 +105,7 @@ struct RouteTests {
         let file: RawJSON = ["id": "m", "role": "user", "parts": [["type": "file"]]]
         let cases: [(HTTPCall, String)] = [
             (page.call("POST", "", ["messages": []]), "has no message"),
-            (page.call("POST", "", ["message": file]), "only text"),
+            (page.call("POST", "", ["message": file]), "needs a data URL"),
             (page.call("POST", "", ["trigger": "regenerate-message"]), "has no message"),
             (page.call("GET", "/stream?message=x"), "unknown_message"),
             (page.call("GET", "/messages?limit=many"), "must be an integer"),

@@ -34,6 +34,8 @@ struct Support: ChatAgent {
     var chatOptions = ChatOptions(model: ModelOptions(retry: RetryPolicy(retries: 2, initial: .zero)))
     var extraTools: [Tool<Support>] = []
 
+    var options: ActorOptions { ActorOptions(uploadBytesMax: 100) }
+
     func mayDecide(on use: ToolUse, caller: RequestContext?) -> Bool { use.name != "forbidden" }
 
     func run(_ workflow: inout Workflow<Self>) async throws {

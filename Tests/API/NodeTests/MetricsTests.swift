@@ -15,7 +15,7 @@ private struct Press: Registry {
         }
     }
     struct Tray: DurableActor {
-        struct Queues: Declarations { let sheets = Queue<Int>() }
+        struct Queues: Declarations { let sheets = Queue<Int>(), jobs = Queue<Int>(deadLetter: "sheets") }
         func onCreate(_ turn: inout Turn<Self>, input: NoInput?) { turn.send(1, to: \.sheets) }
         func run(_ workflow: inout Workflow<Self>) async throws {
             try await workflow.sleep("rest", for: .days(1))
@@ -44,6 +44,7 @@ struct MetricsTests {
         }
         #expect(sum(#"apus_runs{kind="tray","#) == 2)
         #expect(sum(#"apus_oldest_message_age_seconds{kind="tray",queue="sheets"}"#) > 0)
+        #expect(sum(#"apus_actors_needing_attention{kind="tray",reason="deadLetters"}"#) == 2)
         #expect(sum("apus_tables_bytes") >= 4_096)
         try await node.stop()
     }

@@ -12,6 +12,8 @@ enum AgentSchema: String {
     case repairs = "agent_repairs"
     /// The tasks that this actor has given to other actors, or received from them.
     case links = "agent_links"
+    /// The approvers and files of tool calls. Release 0.3 cannot write to `agent_calls` with more columns.
+    case details = "agent_details"
 
     /// A statement that returns one row if the tables exist.
     var probe: SQL {
@@ -26,12 +28,27 @@ enum AgentSchema: String {
         try db.execute(statements)
     }
 
+    /// Adds a column that an earlier release did not create, unless the table has it.
+    func addColumn(_ definition: String, in db: Database) throws {
+        guard try db.rows("\(probe) AND instr(sql, \(definition))").isEmpty else { return }
+        try db.execute(SQL(text: "ALTER TABLE \(rawValue) ADD COLUMN \(definition)"))
+    }
+
+    /// An expression for the time of the turn in ISO 8601.
+    static var now: SQL { "strftime('%Y-%m-%dT%H:%M:%SZ', 'now')" }
+
     private var statements: SQL {
         switch self {
         case .usage: Self.usageTables
         case .chat: Self.chatTables
         case .contexts: "CREATE TABLE agent_contexts (exchange INTEGER, position INTEGER, text TEXT NOT NULL)"
-        case .repairs: "CREATE TABLE agent_repairs (exchange INTEGER, position INTEGER, omits_from INTEGER)"
+        case .repairs: "CREATE TABLE agent_repairs (exchange INTEGER, position INTEGER, omits_from TEXT)"
+        case .details:
+            """
+            CREATE TABLE agent_details (
+                exchange INTEGER, position INTEGER, place INTEGER, decided_by TEXT, decided_at TEXT,
+                files TEXT, PRIMARY KEY (exchange, position, place)) WITHOUT ROWID
+            """
         case .links:
             """
             CREATE TABLE agent_links (id TEXT PRIMARY KEY, link TEXT NOT NULL);
@@ -58,7 +75,7 @@ enum AgentSchema: String {
         CREATE TABLE agent_exchanges (
             number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, status TEXT NOT NULL,
             position INTEGER NOT NULL DEFAULT 1, error TEXT, finish_reason TEXT,
-            created_at TEXT NOT NULL DEFAULT (datetime('now')));
+            created_at TEXT NOT NULL DEFAULT (datetime('now')), finished_at TEXT);
         CREATE INDEX agent_unfinished ON agent_exchanges (number) WHERE status IN ('queued', 'running');
         CREATE TABLE agent_messages (
             exchange INTEGER NOT NULL, position INTEGER NOT NULL, parts TEXT NOT NULL,

@@ -27,10 +27,11 @@ final class ModelAttempt: Sendable {
 
     /// Counts the request in the ledger, and holds it for the step.
     func admit(
-        _ request: ModelRequest, in scope: String, isRetry: Bool, db: Database
+        _ request: ModelRequest, in scope: String, isRetry: Bool, runsTools: Bool, db: Database
     ) throws -> UsageLedger.Admission {
         var request = request
-        let admission = try UsageLedger(db: db).admit(&request, in: scope, isRetry: isRetry)
+        let admission = try UsageLedger(db: db).admit(
+            &request, in: scope, isRetry: isRetry, runsTools: runsTools)
         if case .admitted(let id) = admission { state.withLock { $0 = State(id: id, request: request) } }
         return admission
     }
@@ -59,6 +60,7 @@ final class ModelAttempt: Sendable {
             request.temperature = request.temperature ?? options.temperature
             step.delayHandover(upTo: options.handoverDelay)
             do {
+                try await request.loadFiles(in: step)
                 let response = try await respond(model, to: request, step: step, observer: observer)
                 let bytes = response.message.contentBytes
                 state.withLock {

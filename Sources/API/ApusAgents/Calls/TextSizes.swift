@@ -6,7 +6,7 @@ func estimatedTokens(bytes: Int) -> Int { (bytes + 3) / 4 }
 extension ChatMessage {
     /// The size of the content that a model reads.
     var contentBytes: Int {
-        parts.reduce(0) { sum, part in
+        parts.reduce(files.reduce(0) { $0 + $1.textEquivalentBytes }) { sum, part in
             switch part {
             case .text(let text): sum + text.utf8.count
             case .reasoning(let reasoning): sum + reasoning.text.utf8.count

@@ -156,8 +156,11 @@ struct UsageLedger {
 
     /// Counts an attempt that is about to be sent, unless a budget is exhausted.
     ///
-    /// The last step that the budgets allow may not call tools, so that the model answers.
-    func admit(_ request: inout ModelRequest, in scope: String, isRetry: Bool) throws -> Admission {
+    /// If the caller `runsTools`, the last step that the budgets allow asks for an answer instead of a call.
+    /// A budget of one step is exempt, because its tools could otherwise never run.
+    func admit(
+        _ request: inout ModelRequest, in scope: String, isRetry: Bool, runsTools: Bool
+    ) throws -> Admission {
         let scopes = try lineage(of: scope)
         let reserved = try reservations()
         var callers = 0
@@ -170,7 +173,9 @@ struct UsageLedger {
             if usage.totalTokens >= budget.tokens ?? .max || !isRetry && steps > stepsMax {
                 return .denied(error: BudgetExceeded(budget: budget, usage: usage))
             }
-            if steps >= stepsMax, !request.tools.isEmpty, request.toolChoice == .automatic {
+            if runsTools, steps >= stepsMax, stepsMax > 1, !request.tools.isEmpty,
+                request.toolChoice == .automatic
+            {
                 request.toolChoice = .disabled
             }
         }
@@ -258,12 +263,7 @@ struct UsageLedger {
             WHERE scope IN (\(scopes))
             """)
         guard let reasoning = usage.reasoningTokens else { return }
-        // The column is added on first use, because earlier releases created the table without it.
-        if try db.rows("SELECT 1 FROM sqlite_master WHERE name = 'agent_usage' AND sql LIKE '%reasoning%'")
-            .isEmpty
-        {
-            try db.execute("ALTER TABLE agent_usage ADD COLUMN reasoning_tokens INTEGER")
-        }
+        try AgentSchema.usage.addColumn("reasoning_tokens INTEGER", in: db)
         try db.execute(
             """
             UPDATE agent_usage SET reasoning_tokens = coalesce(reasoning_tokens, 0) + \(reasoning)

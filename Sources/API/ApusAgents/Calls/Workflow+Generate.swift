@@ -76,8 +76,9 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
         let isTyped = request.outputSchema != nil
         while true {
             let response: ModelResponse = try await workflow.callModel(
-                round == 0 ? name : "\(name)-\(round)", model, request, options, scope: scope
+                round == 0 ? name : "\(name)-\(round)", model, request, options, scope: scope, runsTools: true
             ) { response in
+                if response.isPaused == true { return response }
                 let hasCalls = !response.message.toolCalls.isEmpty
                 // Partial text is returned with its finish reason.
                 if let failure = response.failure,
@@ -89,6 +90,8 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
                 return toolbox.screened(response)
             }
             request.messages.append(response.message)
+            defer { round += 1 }
+            if response.isPaused == true { continue }
             let calls = response.message.toolCalls
             guard !calls.isEmpty else {
                 let usage: Usage = try await workflow.turn("\(name)-usage") {
@@ -106,7 +109,6 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
                     ?? .changed
             }
             request.messages.append(.tool(zip(calls, outputs).map { $1.result(of: $0) }))
-            round += 1
         }
     }
 }

@@ -40,7 +40,7 @@ extension Workflow {
 
     mutating func callModel<Value: Codable & Sendable>(
         _ name: String, _ model: any ChatModel, _ request: ModelRequest, _ options: ModelOptions,
-        scope: String?, accept: @escaping @Sendable (ModelResponse) throws -> Value
+        scope: String?, runsTools: Bool = false, accept: @escaping @Sendable (ModelResponse) throws -> Value
     ) async throws -> Value {
         let result: CallResult<Value> = try await loop(name, state: RetryState()) { loop, retries in
             let (attempt, isRetry) = (ModelAttempt(), retries.attempts > 0)
@@ -48,7 +48,8 @@ extension Workflow {
             try await loop.reserveModelCall(options, before: "count")
             let admission: UsageLedger.Admission = try await loop.turn("count") { turn in
                 let scope = try UsageLedger(db: turn.db).enclosingScope(scope)
-                return try attempt.admit(request, in: scope, isRetry: isRetry, db: turn.db)
+                return try attempt.admit(
+                    request, in: scope, isRetry: isRetry, runsTools: runsTools, db: turn.db)
             }
             switch admission {
             case .denied(let error): return .done(.denied(error: error))

@@ -24,7 +24,9 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
     func messages(where condition: SQL) async throws -> [StoredMessage] {
         let messages = try await context.db.query(MessageRow.self, MessageRow.query(where: condition))
         guard !messages.isEmpty else { return [] }
-        let calls = try await context.db.query(CallRow.self, CallRow.query(where: condition))
+        let hasDetails = try await !context.db.rows(AgentSchema.details.probe).isEmpty
+        let calls = try await context.db.query(
+            CallRow.self, CallRow.query(where: condition, withDetails: hasDetails))
         return StoredMessage.join(messages, calls)
     }
 

@@ -13,7 +13,10 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     /// A model response and how to run each of its tool calls. Both are recorded, so that a deploy cannot
     /// change them.
     private struct Reply: Codable, Sendable {
-        struct Treatment: Codable, Sendable { var needsApproval, isWorkflow: Bool }
+        struct Treatment: Codable, Sendable {
+            var needsApproval, isWorkflow: Bool
+            var workflowKind: WorkflowToolKind?
+        }
 
         var response: ModelResponse
         var treatments: [Treatment]
@@ -23,7 +26,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             zip(response.message.toolCalls, treatments).enumerated().map { place, pair in
                 PendingCall(
                     key: CallKey(message: step, place: place), call: pair.0,
-                    needsApproval: pair.1.needsApproval, isWorkflow: pair.1.isWorkflow)
+                    needsApproval: pair.1.needsApproval, isWorkflow: pair.1.isWorkflow,
+                    workflowKind: pair.1.workflowKind)
             }
         }
     }
@@ -100,6 +104,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             return plan
         }
         let calls: [PendingCall]
+        var isPaused = false
         switch plan {
         case .end: return .done([])
         case .resume(let pending): calls = pending
@@ -109,7 +114,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         case .respond(let id, let key, let tokens, let repair):
             (progress.repair, progress.rejection) = (repair, nil)
             switch try await respond(attempt, id, at: key, progress, toolbox, &workflow) {
-            case .success(let reply): calls = reply.calls(in: key)
+            case .success(let reply):
+                (calls, isPaused) = (reply.calls(in: key), reply.response.isPaused == true)
             case .failure(let reason):
                 if reason.code == .contextTooLong, planner.options.compaction != nil,
                     tokens < progress.rejectedTokens, progress.shrink(from: tokens)
@@ -130,6 +136,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             }
         }
         (progress.retries, progress.rejectedTokens, progress.repair) = (RetryState(), .max, nil)
+        if isPaused, calls.isEmpty { return .again }
         guard !calls.isEmpty, !calls.contains(where: \.isWorkflow) else { return .done(calls) }
         try await CallRunner(toolbox: toolbox, watchesForStop: false).run(calls, in: &workflow)
         return .again
@@ -156,7 +163,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 let continues = response.finishReason.isNormal || response.finishReason == .length
                 let treatments = response.message.toolCalls.prefix(continues ? Self.callsMax : 0).map {
                     Reply.Treatment(
-                        needsApproval: toolbox.needsApproval($0), isWorkflow: toolbox.isWorkflow($0))
+                        needsApproval: toolbox.needsApproval($0), isWorkflow: toolbox.isWorkflow($0),
+                        workflowKind: toolbox.workflowKind(of: $0))
                 }
                 return Reply(response: response, treatments: treatments, tag: writer.tag)
             },
@@ -189,7 +197,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 """
             )
         }
-        guard reply.treatments.isEmpty else { return try turn.noteChange(of: key) }
+        guard reply.treatments.isEmpty, reply.response.isPaused != true else {
+            return try turn.noteChange(of: key)
+        }
         try turn.end(
             row, as: error == nil ? .completed : .failed, error: error, reason: reply.response.finishReason)
     }

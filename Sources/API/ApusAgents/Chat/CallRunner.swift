@@ -38,7 +38,9 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     ) async throws {
         let key = pending.key
         if pending.needsApproval, try await !isApproved(key, &workflow) { return }
-        let site = ToolCallContext<Definition>(call: pending.call, delegations: delegations, key: key) {
+        let site = ToolCallContext<Definition>(
+            call: pending.call, delegations: delegations, key: key, workflowKind: pending.workflowKind
+        ) {
             turn, output in
             let changes = try turn.db.execute(
                 """
@@ -47,6 +49,7 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
                 WHERE \(key.condition) AND state = 'running'
                 """)
             guard changes.changedRows > 0 else { return false }
+            try CallDetails(files: output.files).store(for: key, in: turn.db)
             try turn.noteChange(of: key.message)
             return true
         }

@@ -6,28 +6,36 @@ struct ContextRepair: Codable, Sendable {
     /// With `position`, the step that was rejected. Earlier messages lose their provider-specific data.
     var exchange: Int
     var position: Int
-    /// The first of the exchanges before `exchange` that are omitted. Zero also omits the summary.
-    var omitsFrom: Int
+    /// The first of the messages before `exchange` that are omitted. Exchange 0 also omits the summary.
+    var omitsFrom: MessageKey
 
     /// Returns the reductions to try after a rejection, from the smallest to the largest.
     static func candidates(
         at step: MessageKey, after reason: AttemptFailureReason, db: Database
     ) throws -> [Self] {
-        let earlier: SQL = "SELECT number FROM agent_exchanges WHERE number < \(step.exchange)"
-        let accepted =
-            try db.first(Int.self, "\(earlier) AND status = 'completed' ORDER BY number DESC LIMIT 1") ?? 0
-        // Directly after an accepted request, the new message is the probable cause, so the history is kept.
-        let suspectsHistory = step.position == 1 && accepted < step.exchange - 1
-        let starts =
-            suspectsHistory
-            ? [step.exchange, accepted + 1, accepted, 0] : reason.blamesReasoning ? [step.exchange] : []
+        let condition: SQL = """
+            number < \(step.exchange) AND status = 'completed' AND \(ExchangeRow.isNotDeleted)
+            ORDER BY number DESC LIMIT 1
+            """
+        let lastAnswer =
+            try db.first(ExchangeRow.self, ExchangeRow.query(where: condition))?.step ?? .start(of: 0)
+        let accepted = lastAnswer.exchange
+        // After the first step, the provider has accepted the history. A conversation that is merely too long
+        // loses its history only after the user has seen that error.
+        let suspectsHistory =
+            step.position == 1 && (reason.code != .contextTooLong || accepted < step.exchange - 1)
+        var starts: [MessageKey] =
+            suspectsHistory || reason.blamesReasoning ? [.start(of: step.exchange)] : []
+        if suspectsHistory {
+            starts += [.start(of: accepted + 1), lastAnswer, .start(of: accepted), .start(of: 0)]
+        }
         return starts.map { Self(exchange: step.exchange, position: step.position, omitsFrom: $0) }
     }
 
     func store(in db: Database) throws {
         try AgentSchema.repairs.create(in: db)
         try db.execute("INSERT INTO agent_repairs VALUES (\(exchange), \(position), \(omitsFrom))")
-        if omitsFrom == 0 { try db.execute("DELETE FROM agent_summaries") }
+        if omitsFrom.exchange == 0 { try db.execute("DELETE FROM agent_summaries") }
     }
 }
 
@@ -71,7 +79,7 @@ struct ContextFilter {
             var stored = stored
             let key = stored.key
             if key.position >= omissions[key.exchange] ?? .max
-                || repairs.contains(where: { $0.omitsFrom <= key.exchange && key.exchange < $0.exchange })
+                || repairs.contains(where: { $0.omitsFrom <= key && key.exchange < $0.exchange })
             {
                 // The model must not repeat effects that it can no longer see.
                 let names = stored.calls.filter { $0.row.state == .succeeded }.map(\.call.name).joined(
@@ -81,7 +89,8 @@ struct ContextFilter {
             }
             if let signedFrom, key < signedFrom { stored.message = stored.message.portable }
             if key.position == 0, stopped.contains(key.exchange), !answered.contains(key.exchange) {
-                stored.message = .user(stored.message.text + "\n\n[The user stopped this request.]")
+                stored.message = .user(
+                    stored.message.text + "\n\n[The user stopped this request.]", files: stored.message.files)
             }
             return stored
         }
@@ -99,7 +108,7 @@ extension ChatMessage {
                 case .toolCall(var call):
                     call.providerFields = nil
                     return .toolCall(call)
-                case .reasoning, .opaque: return nil
+                case .reasoning, .opaque: return part.blob == nil ? nil : part
                 }
             })
     }

@@ -1,3 +1,4 @@
+import Apus
 import ApusModels
 
 /// A user's message to a chat.
@@ -23,6 +24,8 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
     public var budget: Budget?
     /// The ID of a prompt to edit. That exchange and all later ones are deleted first.
     public var replacing: String?
+    /// Up to 100 images or other files with 20 MiB in total. They must be blobs of the chat's own actor.
+    public var files: [Blob]?
 
     /// Creates a prompt with the text `content`.
     public init(_ content: String, id: String? = nil, whenBusy: BusyPolicy? = nil, budget: Budget? = nil) {
@@ -30,6 +33,12 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
         self.id = id
         self.whenBusy = whenBusy
         self.budget = budget
+    }
+
+    /// Creates a prompt with files. Its text may be empty.
+    public init(_ content: String, files: [Blob], id: String? = nil) {
+        self.init(content, id: id)
+        self.files = files
     }
 
     public init(stringLiteral content: String) { self.init(content) }
@@ -81,6 +90,12 @@ public struct Exchange: Hashable, Sendable, Codable {
     public var steps: [[Part]]
     /// The agent's answer to the prompt.
     public var answer: Answer
+    /// The files of the prompt, if it has any.
+    public var files: [Blob]?
+    /// The time at which the prompt was stored, in ISO 8601.
+    public var createdAt: String?
+    /// The time at which the answer ended, in ISO 8601.
+    public var finishedAt: String?
 
     /// The tool calls of all steps.
     public var toolUses: [ToolUse] { steps.flatMap(\.toolUses) }
@@ -114,6 +129,12 @@ public struct ToolUse: Hashable, Sendable, Codable {
     public var output: String?
     /// For a sub-agent's call that needs approval, the ID of the call that waits for the sub-agent.
     public var parentID: String?
+    /// The name of the caller who approved or denied the call, unless that caller was anonymous.
+    public var decidedBy: String?
+    /// The time of the decision, in ISO 8601.
+    public var decidedAt: String?
+    /// The files of the result, if it has any.
+    public var files: [Blob]?
 }
 
 /// A decision about a tool call that awaits approval.

@@ -47,7 +47,7 @@ struct ModelContext {
     init(exchange: Int, trying repair: ContextRepair?, db: Database) throws {
         let transcript = Transcript(db: db)
         summary =
-            repair?.omitsFrom == 0
+            repair?.omitsFrom.exchange == 0
             ? nil
             : try db.first(
                 Summary.self,
@@ -105,10 +105,13 @@ struct ModelContext {
             messages[messages.count - 1] = .tool(results)
         }
         for stored in recent {
-            while let next = updates.first, next.step <= stored.key { add(updates.removeFirst()) }
+            while let next = updates.first, next.step <= stored.key,
+                stored.key.position == 0 || messages.last?.role != .assistant
+            { add(updates.removeFirst()) }
             messages += stored.modelMessages
         }
-        for update in updates { add(update) }
+        // No message may follow a response that the provider has paused.
+        for update in updates where messages.last?.role != .assistant { add(update) }
         return messages
     }
 
@@ -153,6 +156,7 @@ struct ModelContext {
             [stored].contentBytes <= bytesMax
             ? bytesMax : max(bytesMax / (1 + 2 * stored.calls.count), excerptBytesMin)
         var lines = ["\(stored.message.role): \(stored.message.text.clipped(to: limit))"]
+        lines += stored.modelMessages.flatMap(\.files).map { "file: \($0.name ?? $0.contentType)" }
         for (call, row) in stored.calls {
             lines.append("tool call \(call.name): \(call.arguments.clipped(to: limit))")
             lines.append("tool \(row.state): \((row.output ?? "").clipped(to: limit))")

@@ -7,6 +7,7 @@ struct PendingCall: Codable, Sendable {
     var call: ToolCall
     var needsApproval: Bool
     var isWorkflow: Bool
+    var workflowKind: WorkflowToolKind?
 }
 
 /// The progress of an answer's current model call, which is recorded between attempts.
@@ -62,7 +63,7 @@ struct StepPlanner: Sendable {
             let pending = stored.calls.filter { !$0.row.state.isFinished }.map { call, row in
                 PendingCall(
                     key: row.key, call: call, needsApproval: row.state == .awaitingApproval,
-                    isWorkflow: toolbox.isWorkflow(call))
+                    isWorkflow: toolbox.isWorkflow(call), workflowKind: toolbox.workflowKind(of: call))
             }
             guard pending.isEmpty else {
                 turn.open(row.step.stream)
@@ -94,7 +95,7 @@ struct StepPlanner: Sendable {
         // A summary costs tokens, but it is not one of the answer's steps.
         let admission = try attempt.admit(
             request, in: UsageLedger.scope(ofExchange: exchange),
-            isRetry: summary != nil || progress.retries.attempts > 0, db: turn.db)
+            isRetry: summary != nil || progress.retries.attempts > 0, runsTools: true, db: turn.db)
         switch admission {
         case .denied(let error):
             try turn.interrupt(row, as: .failed, error: error.description)
@@ -123,7 +124,7 @@ struct StepPlanner: Sendable {
     ) throws -> ContextRepair? {
         let rejected = try ModelContext(exchange: step.exchange, trying: tried, db: db).messages()
         return try ContextRepair.candidates(at: step, after: reason, db: db).first { repair in
-            try repair.omitsFrom < tried?.omitsFrom ?? .max
+            try (tried.map { repair.omitsFrom < $0.omitsFrom } ?? true)
                 && ModelContext(exchange: step.exchange, trying: repair, db: db).messages() != rejected
         }
     }

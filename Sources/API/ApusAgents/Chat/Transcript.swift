@@ -20,6 +20,28 @@ struct Transcript {
         try exchange(step.exchange).map { $0.status == .running && $0.step == step } ?? false
     }
 
+    func prompt(of row: ExchangeRow) throws -> ChatMessage? { try message(.start(of: row.number))?.message }
+
+    func awaitsApproval() throws -> Bool {
+        let query: SQL = """
+            SELECT exchange, position FROM agent_calls WHERE state = 'awaitingApproval' AND exchange =
+                (SELECT min(number) FROM agent_exchanges WHERE status IN ('queued', 'running'))
+            ORDER BY position DESC LIMIT 1
+            """
+        // The row of a sub-agent's call keeps its state after the call that waits for it has failed.
+        let uses = try db.first(MessageKey.self, query).flatMap(message)?.visibleParts.toolUses ?? []
+        return uses.contains { $0.state == .awaitingApproval }
+    }
+
+    /// Whether the latest answer that ended without a stop has failed.
+    func hasFailedAnswer() throws -> Bool {
+        let query: SQL = """
+            SELECT status FROM agent_exchanges WHERE status IN ('completed', 'failed')
+            AND \(ExchangeRow.isNotDeleted) ORDER BY number DESC LIMIT 1
+            """
+        return try db.first(String.self, query) == AnswerStatus.failed.rawValue
+    }
+
     func deletedCount() throws -> Int? {
         try db.first(Int.self, "SELECT count(*) FROM agent_exchanges WHERE NOT \(ExchangeRow.isNotDeleted)")
     }
@@ -27,7 +49,8 @@ struct Transcript {
     func messages(where condition: SQL) throws -> [StoredMessage] {
         let messages = try db.query(MessageRow.self, MessageRow.query(where: condition))
         guard !messages.isEmpty else { return [] }
-        return StoredMessage.join(messages, try db.query(CallRow.self, CallRow.query(where: condition)))
+        let calls = CallRow.query(where: condition, withDetails: try AgentSchema.details.exists(in: db))
+        return StoredMessage.join(messages, try db.query(CallRow.self, calls))
     }
 
     func message(_ key: MessageKey) throws -> StoredMessage? {
@@ -76,9 +99,11 @@ extension Exchange {
         // One huge exchange must not make its whole page exceed the size limit of a response.
         if messages.contentBytes > TranscriptPage.bytesMax { steps = steps.map { $0.map(\.abbreviated) } }
         let text = messages.last.flatMap { $0.key == row.step ? $0.message.text : nil } ?? ""
+        let files = messages.first?.message.files ?? []
         self.init(
             number: row.number, prompt: messages.first?.message.text ?? "", steps: steps,
-            answer: row.answer(text: text, usage: usage))
+            answer: row.answer(text: text, usage: usage), files: files.isEmpty ? nil : files,
+            createdAt: row.createdAt.replacing(" ", with: "T") + "Z", finishedAt: row.finishedAt)
     }
 }
 

@@ -6,6 +6,8 @@ struct MessageKey: Hashable, Comparable, Codable, Sendable {
     var exchange: Int
     var position: Int
 
+    static func start(of exchange: Int) -> Self { Self(exchange: exchange, position: 0) }
+
     static func < (left: Self, right: Self) -> Bool {
         (left.exchange, left.position) < (right.exchange, right.position)
     }
@@ -46,12 +48,14 @@ struct ExchangeRow: Decodable, Sendable {
     var position: Int
     var error: String?
     var finishReason: ModelResponse.FinishReason?
+    var createdAt: String
+    var finishedAt: String?
 
     /// The step that is in progress, or the last step.
     var step: MessageKey { MessageKey(exchange: number, position: position) }
 
     static func query(where condition: SQL) -> SQL {
-        "SELECT number, id, status, position, error, finish_reason FROM agent_exchanges WHERE \(condition)"
+        "SELECT * FROM agent_exchanges WHERE \(condition)"
     }
 
     /// A deleted exchange keeps its row, so that its number is not reused. Its ID becomes
@@ -80,14 +84,15 @@ struct CallRow: Decodable, Sendable {
     var output: String?
     /// Identifies the model response that made the call.
     var tag: String
+    var decidedBy: String?
+    var decidedAt: String?
+    var files: [Blob]?
 
     var key: CallKey { CallKey(message: MessageKey(exchange: exchange, position: position), place: place) }
 
-    static func query(where condition: SQL) -> SQL {
-        """
-        SELECT exchange, position, place, state, approved, output, tag FROM agent_calls WHERE \(condition)
-        ORDER BY exchange, position, place
-        """
+    static func query(where condition: SQL, withDetails: Bool = false) -> SQL {
+        let details: SQL = withDetails ? "LEFT JOIN agent_details USING (exchange, position, place)" : ""
+        return "SELECT * FROM agent_calls \(details) WHERE \(condition) ORDER BY exchange, position, place"
     }
 }
 
@@ -133,10 +138,14 @@ struct StoredMessage: Sendable {
     var modelMessages: [ChatMessage] {
         guard !calls.isEmpty else {
             // Providers reject a message without content, such as an answer stopped during its reasoning.
-            return message.text.allSatisfy(\.isWhitespace) ? [] : [message]
+            let isEmpty = message.text.allSatisfy(\.isWhitespace) && message.files.isEmpty
+            return isEmpty && !message.hasServerToolParts ? [] : [message]
         }
         let results = calls.map { call, row in
-            ToolResult(callID: call.id, content: row.output ?? "", isError: row.state != .succeeded)
+            var result = ToolResult(
+                callID: call.id, content: row.output ?? "", isError: row.state != .succeeded)
+            result.files = row.files
+            return result
         }
         return [message, .tool(results)]
     }
@@ -154,7 +163,8 @@ struct StoredMessage: Sendable {
                 let use = ToolUse(
                     id: row.key.publicID(tag: row.tag), name: call.name, arguments: call.arguments,
                     state: row.state,
-                    isApproved: row.approved, output: row.output)
+                    isApproved: row.approved, output: row.output, decidedBy: row.decidedBy,
+                    decidedAt: row.decidedAt, files: row.files)
                 parts.append(.tool(use: use))
             case .toolResult, .opaque: continue
             }
@@ -164,6 +174,7 @@ struct StoredMessage: Sendable {
             var use = call.use
             (use.id, use.parentID) = (row.key.publicID(tag: row.tag), parent.key.publicID(tag: parent.tag))
             (use.state, use.isApproved) = (row.state, row.approved)
+            (use.decidedBy, use.decidedAt) = (row.decidedBy, row.decidedAt)
             if parent.state == .failed, !use.state.isFinished {
                 (use.state, use.output) = (.failed, parent.output)
             }

@@ -1,4 +1,5 @@
 import Apus
+import ApusBase
 import ApusModels
 
 /// The commands of a chat. Each takes effect in its own turn, so its effect is durable when the caller gets a
@@ -21,11 +22,16 @@ extension Turn where Definition: ChatAgent {
     public mutating func submit(_ prompt: Prompt) throws -> String {
         try Self.validate(prompt)
         try AgentSchema.chat.create(in: db)
-        if let old = prompt.replacing { try deleteForEdit(old, by: prompt) }
-        let transcript = Transcript(db: db)
+        let (transcript, message) = (Transcript(db: db), try message(of: prompt))
+        if let withdrawn = try prompt.id.flatMap(transcript.exchange(id:)),
+            try transcript.prompt(of: withdrawn) == nil
+        {
+            try insert(message.parts, at: .start(of: withdrawn.number))
+            return withdrawn.id
+        }
+        if let old = prompt.replacing { try deleteForEdit(old, by: prompt.id, message) }
         if let id = prompt.id, let known = try transcript.exchange(id: id) {
-            let stored = try transcript.message(MessageKey(exchange: known.number, position: 0))
-            guard stored == nil || stored?.message.text == prompt.content else {
+            guard try transcript.prompt(of: known) == message else {
                 throw ActorError("prompt_id_reused", "another prompt has the ID \"\(id)\"; use a new ID")
             }
             return id
@@ -38,7 +44,7 @@ extension Turn where Definition: ChatAgent {
             let scope = UsageLedger.scope(ofExchange: exchange)
             try UsageLedger(db: db).open(scope, parent: UsageLedger.rootScope, budget: budget)
         }
-        try insert([.text(prompt.content)], at: MessageKey(exchange: exchange, position: 0))
+        try insert(message.parts, at: MessageKey(exchange: exchange, position: 0))
         open(MessageKey(exchange: exchange, position: 1).stream)
         requireRun()
         signal(.submitted)
@@ -52,6 +58,28 @@ extension Turn where Definition: ChatAgent {
     /// - Returns: The IDs of the prompts whose answers were unfinished.
     @discardableResult
     public mutating func stopAnswers(id: String? = nil) throws -> [String] {
+        var stopped = try stopStoredAnswers(id: id)
+        for (number, body) in try waitingMessages(in: \.chat.prompts) {
+            guard let prompt = try? PayloadCoding.decode(Prompt.self, from: body),
+                (try? Self.validate(prompt)) != nil
+            else { continue }
+            let waiting = prompt.id(inMessage: number)
+            if id ?? waiting == waiting, try withdraw(waiting) { stopped.append(waiting) }
+        }
+        return stopped
+    }
+
+    /// Marks a prompt as stopped before the run submits it. Returns `false` if it is already stored.
+    @discardableResult
+    func withdraw(_ id: String) throws -> Bool {
+        try AgentSchema.chat.create(in: db)
+        return try db.execute("INSERT OR IGNORE INTO agent_exchanges (id, status) VALUES (\(id), 'stopped')")
+            .changedRows > 0
+    }
+
+    /// Stops answers without affecting the prompts that wait in the queue `prompts`.
+    @discardableResult
+    mutating func stopStoredAnswers(id: String? = nil) throws -> [String] {
         guard try AgentSchema.chat.exists(in: db) else { return [] }
         let rows = try Transcript(db: db).unfinished().filter { id == nil || $0.id == id }
         for row in rows {
@@ -70,10 +98,10 @@ extension Turn where Definition: ChatAgent {
             throw ActorError(
                 "unknown_approval", "\(approval.id) belongs to a sub-agent; use the action approve")
         }
-        try record(approval)
+        try record(approval, by: caller?.name)
     }
 
-    fileprivate mutating func record(_ approval: Approval) throws {
+    fileprivate mutating func record(_ approval: Approval, by person: String?) throws {
         let (key, use) = try toolUse(approval.id)
         guard use.isApproved != approval.approved else { return }
         guard use.state == .awaitingApproval else {
@@ -88,9 +116,11 @@ extension Turn where Definition: ChatAgent {
                 approved = \(approval.approved), output = coalesce(output, \(output))
             WHERE \(key.condition)
             """)
+        let time = try db.first(String.self, "SELECT \(AgentSchema.now)")
+        try CallDetails(decidedBy: person, decidedAt: time).store(for: key, in: db)
         // A sub-agent can finish before its caller records the decision.
         if try Transcript(db: db).isInProgress(key.message) { try noteChange(of: key.message) }
-        audit("\(approval.approved ? "approve" : "deny") tool \(use.name) \(use.id)")
+        audit("\(approval.approved ? "approve" : "deny") tool \(use.name) \(use.id)", by: person)
         guard use.parentID == nil else { return }
         requireRun()
         signal(.callDecided(id: key.id))
@@ -104,8 +134,21 @@ extension Turn where Definition: ChatAgent {
         return (key, use)
     }
 
+    /// Returns the message of a prompt. A client can forge the description of a file, so it is looked up.
+    private func message(of prompt: Prompt) throws -> ChatMessage {
+        let files = try (prompt.files ?? []).prefix(ModelRequest.filesMax + 1).map { try blobs.get($0.id) }
+        guard files.count <= ModelRequest.filesMax,
+            files.reduce(0, { $0 + $1.size }) <= ModelRequest.fileBytesMax
+        else {
+            throw ActorError(
+                "invalid_prompt",
+                "a prompt is limited to \(ModelRequest.filesMax) files of \(ModelRequest.fileBytesMax) bytes")
+        }
+        return .user(prompt.content, files: files)
+    }
+
     private static func validate(_ prompt: Prompt) throws {
-        if prompt.content.allSatisfy(\.isWhitespace) {
+        if prompt.content.allSatisfy(\.isWhitespace), prompt.files ?? [] == [] {
             throw ActorError("invalid_prompt", "the prompt is empty")
         }
         if prompt.content.utf8.count > promptBytesMax {
@@ -123,7 +166,7 @@ extension Turn where Definition: ChatAgent {
     private mutating func applyBusyPolicy(_ policy: Prompt.BusyPolicy) throws {
         let unfinished = try Transcript(db: db).unfinished().count
         switch policy {
-        case .interrupt: try stopAnswers()
+        case .interrupt: try stopStoredAnswers()
         case .reject where unfinished > 0:
             throw ActorError("chat_busy", "an answer is in progress; wait for it or stop it")
         case .queue where unfinished >= Self.unfinishedMax:
@@ -147,7 +190,7 @@ extension Turn where Definition: ChatAgent {
             let calls = try Transcript(db: db).message(row.step)?.calls.map(\.row) ?? []
             for call in calls where call.state == .running {
                 try fail(call.key, with: ToolOutput.restarted.content)
-                publish(.changed, in: row.step)
+                try noteChange(of: row.step)
             }
         }
     }
@@ -156,7 +199,7 @@ extension Turn where Definition: ChatAgent {
 extension QueueOf: CleanupHook where Body == ChatSignal {
     package func awaitsApproval(in db: Database) throws -> Bool {
         guard try AgentSchema.chat.exists(in: db) else { return false }
-        return try db.first(Int.self, "SELECT 1 FROM agent_calls WHERE state = 'awaitingApproval'") != nil
+        return try Transcript(db: db).awaitsApproval()
     }
 
     /// Ends the answers of a cancelled chat, so that it asks for no approval.
@@ -170,6 +213,13 @@ extension QueueOf: CleanupHook where Body == ChatSignal {
 }
 
 extension Turn {
+    /// Updates the reasons for which operators find the chat.
+    mutating func reportAttention() throws {
+        var reasons: Set<AttentionReason> = []
+        if try Transcript(db: db).awaitsApproval() { reasons.insert(.approval) }
+        if try Transcript(db: db).hasFailedAnswer() { reasons.insert(.failedAnswer) }
+        report(attention: reasons)
+    }
 
     /// Appends to the stream of a step that is in progress.
     mutating func publish(_ event: LiveEvent, in step: MessageKey) {
@@ -213,12 +263,15 @@ extension Turn {
         _ row: ExchangeRow, as status: AnswerStatus, error: String? = nil,
         reason: ModelResponse.FinishReason? = nil
     ) throws {
+        try AgentSchema.chat.addColumn("finished_at TEXT", in: db)
         try db.execute(
             """
-            UPDATE agent_exchanges SET status = \(status), error = \(error), finish_reason = \(reason)
+            UPDATE agent_exchanges SET status = \(status), error = \(error), finish_reason = \(reason),
+                finished_at = \(AgentSchema.now)
             WHERE number = \(row.number)
             """)
         if status != .stopped { count(status == .failed ? .answerFailed : .answerCompleted) }
+        try reportAttention()
         finish(row.step.stream)
     }
 }
@@ -238,6 +291,6 @@ extension ActionContext where Definition: ChatAgent {
             }
         }
         if uses.contains(where: { $0.parentID != nil }) { try await forward(approvals, as: caller) }
-        try await turn { turn in for approval in approvals { try turn.record(approval) } }
+        try await turn { turn in for approval in approvals { try turn.record(approval, by: caller?.name) } }
     }
 }

@@ -1,4 +1,5 @@
 import Apus
+import ApusModels
 
 /// The commands that change earlier messages. They do not undo the effects or the usage of an answer.
 extension Turn where Definition: ChatAgent {
@@ -18,9 +19,10 @@ extension Turn where Definition: ChatAgent {
         let old = try exchange(id)
         let messages = try Transcript(db: db).messages(where: "exchange = \(old.number)")
         try delete(old.number...Int.max)
-        try submit(Prompt(messages.first?.message.text ?? "", id: old.id))
+        let prompt = messages.first?.message
+        try submit(Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id))
         let kept = messages.dropFirst().prefix {
-            !$0.calls.isEmpty && ($0.key != old.step || old.finishReason == nil)
+            $0.key != old.step || !$0.calls.isEmpty && old.finishReason == nil
         }
         guard old.status == .failed, let last = kept.last?.key.position else { return }
         let new = try exchange(old.id)
@@ -28,6 +30,10 @@ extension Turn where Definition: ChatAgent {
             try insert(
                 stored.message.parts, at: MessageKey(exchange: new.number, position: stored.key.position))
             for (_, row) in stored.calls {
+                let key = CallKey(
+                    message: MessageKey(exchange: new.number, position: row.position), place: row.place)
+                try CallDetails(decidedBy: row.decidedBy, decidedAt: row.decidedAt, files: row.files).store(
+                    for: key, in: db)
                 try db.execute(
                     """
                     INSERT INTO agent_calls VALUES (\(new.number), \(row.position), \(row.place),
@@ -41,11 +47,10 @@ extension Turn where Definition: ChatAgent {
     }
 
     /// Deletes the exchanges that an edited prompt replaces, unless that edit is already stored.
-    mutating func deleteForEdit(_ id: String, by prompt: Prompt) throws {
+    mutating func deleteForEdit(_ id: String, by newID: String?, _ message: ChatMessage) throws {
         let transcript = Transcript(db: db)
-        if let known = try prompt.id.flatMap(transcript.exchange(id:)),
-            try transcript.message(MessageKey(exchange: known.number, position: 0))?.message.text
-                == prompt.content
+        if let known = try newID.flatMap(transcript.exchange(id:)),
+            try transcript.prompt(of: known) == message
         {
             return
         }
@@ -62,16 +67,20 @@ extension Turn where Definition: ChatAgent {
 
     private mutating func delete(_ numbers: ClosedRange<Int>) throws {
         for row in try Transcript(db: db).unfinished() where numbers.contains(row.number) {
-            try stopAnswers(id: row.id)
+            try stopStoredAnswers(id: row.id)
         }
         let range: SQL = "BETWEEN \(numbers.lowerBound) AND \(numbers.upperBound)"
         try db.execute("DELETE FROM agent_messages WHERE exchange \(range)")
         try db.execute("DELETE FROM agent_calls WHERE exchange \(range)")
+        if try AgentSchema.details.exists(in: db) {
+            try db.execute("DELETE FROM agent_details WHERE exchange \(range)")
+        }
         try db.execute("DELETE FROM agent_summaries WHERE exchange >= \(numbers.lowerBound)")
         try db.execute(
             """
             UPDATE agent_exchanges SET id = id || '~' || number || '-answer', error = NULL
             WHERE number \(range) AND \(ExchangeRow.isNotDeleted)
             """)
+        try reportAttention()
     }
 }

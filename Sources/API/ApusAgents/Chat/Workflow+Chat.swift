@@ -66,8 +66,7 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
         switch try await workflow.next("wait", from: \.chat.prompts, \.chat.signals) {
         case .first(let message):
             var prompt = message.body
-            // A restarted run takes the message again, and must recognize its prompt.
-            if prompt.id == nil { prompt.id = "message-\(message.number)" }
+            prompt.id = prompt.id(inMessage: message.number)
             try await message.complete(try await answer(prompt, &workflow))
         case .second: try await answerOldest(&workflow)
         }
@@ -117,4 +116,9 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
             if let row = try transcript.exchange(number) { try onAnswer(&turn, transcript.answer(of: row)) }
         }
     }
+}
+
+extension Prompt {
+    /// Returns the ID of a prompt in the queue `prompts`. A restarted run must recognize the prompt by it.
+    func id(inMessage number: some BinaryInteger) -> String { id ?? "message-\(number)" }
 }

@@ -54,6 +54,7 @@ extension Turn {
     /// Notifies the readers of a step, and the agent that waits for its answer, that a call has changed.
     mutating func noteChange(of step: MessageKey) throws {
         publish(.changed, in: step)
+        try reportAttention()
         guard try AgentSchema.links.exists(in: db) else { return }
         let query: SQL = """
             SELECT id FROM agent_exchanges JOIN agent_callers USING (id) WHERE number = \(step.exchange)

@@ -111,8 +111,8 @@ extension Turn where Definition: ChatAgent {
         for schema in [AgentSchema.chat, .links] { try schema.create(in: db) }
         try db.execute("INSERT OR IGNORE INTO agent_callers VALUES (\(id), \(caller))")
         if stops {
-            // The prompt may still be in the queue. This row then keeps it from being answered.
-            try db.execute("INSERT OR IGNORE INTO agent_exchanges (id, status) VALUES (\(id), 'stopped')")
+            // The prompt may not have arrived yet.
+            try withdraw(id)
             try stopAnswers(id: id)
         }
         let transcript = Transcript(db: db)
@@ -120,7 +120,7 @@ extension Turn where Definition: ChatAgent {
         var uses = try transcript.messages(where: "exchange = \(row.number)").flatMap(\.visibleParts.toolUses)
             .filter { $0.state == .awaitingApproval || $0.isApproved != nil }
         // The results of tools remain private to the sub-agent.
-        for index in uses.indices { uses[index].output = nil }
+        for index in uses.indices { (uses[index].output, uses[index].files) = (nil, nil) }
         return SubAgentRequest.Status(uses: uses, usage: try transcript.answer(of: row).usage)
     }
 
@@ -129,11 +129,13 @@ extension Turn where Definition: ChatAgent {
         guard !uses.isEmpty, let stored = try transcript.message(step) else { return }
         var place = stored.calls.count + stored.relayed.count
         for use in uses {
+            let details = CallDetails(decidedBy: use.decidedBy, decidedAt: use.decidedAt)
             if let known = stored.relayed.first(where: { $0.call.link == link && $0.call.use.id == use.id })?
                 .row
             {
                 // Statuses can arrive out of order, so a call only moves forward.
                 guard !known.state.isFinished, use.state != .awaitingApproval else { continue }
+                try details.store(for: known.key, in: db)
                 try db.execute(
                     """
                     UPDATE agent_calls SET state = \(use.state), approved = \(use.isApproved)
@@ -147,6 +149,7 @@ extension Turn where Definition: ChatAgent {
                         \(RelayedCall(link: link, parentPlace: call.place, use: use)),
                         lower(hex(randomblob(4))))
                     """)
+                try details.store(for: CallKey(message: step, place: place), in: db)
                 place += 1
             }
         }

@@ -49,13 +49,21 @@ extension Tool {
         retry: RetryPolicy = .upTo(3), timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable (ToolCall) async throws -> String
     ) -> Tool {
+        untypedStep(definition, needsApproval, retry, timeout) { ToolOutput(try await effect($0)) }
+    }
+
+    static func untypedStep(
+        _ definition: ToolDefinition, _ needsApproval: ApprovalRule<ToolCall>, _ retry: RetryPolicy,
+        _ timeout: Duration?,
+        _ effect: @escaping @Sendable (ToolCall) async throws -> ToolOutput
+    ) -> Tool {
         let function = ToolFunction<Definition>(definition, approval: needsApproval) { call in
             guard !call.isTruncated, RawJSON(parsing: call.arguments)?.isObject == true else {
                 throw SchemaMismatch("the arguments are not a complete JSON object")
             }
             return call
         } execute: { workflow, call, site in
-            try await workflow.toolStep(site, retry, timeout) { ToolOutput(try await effect(call)) }
+            try await workflow.toolStep(site, retry, timeout) { try await effect(call) }
         }
         return Tool(content: .function(function))
     }

@@ -22,11 +22,21 @@ extension Tool {
         } tools: { listing in
             zip(listing, MCPTool.definitions(of: listing, prefix: name + "_")).map { tool, definition in
                 let rule: ApprovalRule<ToolCall> = needsApproval.condition?(tool) == true ? true : false
-                return step(definition, needsApproval: rule, retry: retry, timeout: timeout) { call in
+                return untypedStep(definition, rule, retry, timeout) { call in
                     let result = try await client.call(
                         tool, arguments: RawJSON(parsing: call.arguments) ?? [:])
                     guard !result.isError else { throw ToolError(result.modelText) }
-                    return result.modelText
+                    var content = ToolContent(result.modelText, files: [])
+                    for file in result.files.prefix(ModelRequest.filesMax) {
+                        // The call has had its effect, so it must succeed even if a file cannot be stored.
+                        let blob = try? await StepAttempt.current?.blobs.store(
+                            file.bytes, contentType: file.contentType)
+                        if let blob { content.files.append(blob) }
+                    }
+                    if content.files.count < result.files.count {
+                        content.text += "\n[Some files could not be stored.]"
+                    }
+                    return ToolOutput(content)
                 }
             }
         }

@@ -7,6 +7,9 @@ import FoundationEssentials
 import Foundation
 #endif
 
+/// The kinds of tools that run as workflows. None can replay the history of another.
+enum WorkflowToolKind: String, Codable, Sendable { case workflow, localAgent, remoteAgent }
+
 /// A type-erased tool.
 struct ToolFunction<Definition: DurableActor>: Sendable {
     typealias Execution =
@@ -61,6 +64,8 @@ struct ToolCallContext<Definition: DurableActor>: Sendable {
     let delegations: Int
     /// The call's place in the transcript, if it belongs to a chat.
     var key: CallKey?
+    /// The kind that the tool had when the model called it, if that was recorded.
+    var workflowKind: WorkflowToolKind?
     /// Identifies the call's budget grant, if it delegates.
     var delegationID = ""
     /// The usage scope of a `generate` loop. A chat's scope is found in the database.
@@ -88,11 +93,17 @@ struct ToolOutput: Codable, Sendable {
 
     let content: String
     let isError: Bool
+    private(set) var files: [Blob]?
 
     init(error message: String) { (content, isError) = (message.clipped(to: 8 << 10), true) }
 
     /// Converts a tool's return value. A value that cannot be encoded becomes an error result.
     init(_ value: some Encodable) {
+        if let value = value as? ToolContent {
+            (content, isError) = (value.text.clipped(to: Self.bytesMax), false)
+            files = value.files.isEmpty ? nil : value.files
+            return
+        }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         encoder.dateEncodingStrategy = .iso8601
@@ -105,6 +116,8 @@ struct ToolOutput: Codable, Sendable {
     }
 
     func result(of call: ToolCall) -> ToolResult {
-        ToolResult(callID: call.id, content: content, isError: isError)
+        var result = ToolResult(callID: call.id, content: content, isError: isError)
+        result.files = files
+        return result
     }
 }

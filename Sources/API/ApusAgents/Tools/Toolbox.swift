@@ -82,6 +82,11 @@ struct Toolbox<Definition: DurableActor>: Sendable {
 
     func isWorkflow(_ call: ToolCall) -> Bool { functions[call.name]?.isWorkflow ?? false }
 
+    func workflowKind(of call: ToolCall) -> WorkflowToolKind? {
+        guard let function = functions[call.name], function.isWorkflow else { return nil }
+        return !function.isAgent ? .workflow : function.endDelegation == nil ? .localAgent : .remoteAgent
+    }
+
     func delegations(in calls: [ToolCall]) -> Int { calls.count { functions[$0.name]?.isAgent == true } }
 
     /// Wraps the work of a call, and returns `nil` if the call was stopped or denied.
@@ -118,7 +123,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             if hasBegun { return try await abandon(site, recorded, in: &workflow) }
             return try await fail("\(error)", site, in: &workflow)
         }
-        guard
+        guard site.workflowKind == nil || !isWorkflow(call) || site.workflowKind == workflowKind(of: call),
             recorded.isEmpty
                 || hasBegun && isWorkflow(call) == (recorded["call"] != nil) && matches(call, recorded)
         else {

@@ -1,5 +1,11 @@
 import Apus
 
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
 /// The body that the AI SDK's `useChat` posts. Only its last message is used, because the actor has the rest.
 struct ChatRequest: Codable, Sendable {
     struct Message: Codable, Sendable {
@@ -19,12 +25,15 @@ struct ChatRequest: Codable, Sendable {
         var text: String?
         var state: String?
         var approval: Decision?
+        var url: String?
+        var mediaType: String?
+        var filename: String?
     }
 
     enum Command {
-        case submit(Prompt)
+        case submit(Prompt, files: [Part])
         /// Answers a prompt again, or for the first time if it never reached the actor.
-        case regenerate(Prompt)
+        case regenerate(Prompt, files: [Part])
         /// Approves or denies one or more tool calls.
         case decide([Approval])
     }
@@ -42,14 +51,16 @@ struct ChatRequest: Codable, Sendable {
             throw Self.unsupported("the request has no message")
         }
         if last.role == "user" {
-            if let other = last.parts.first(where: { $0.type != "text" }) {
-                throw Self.unsupported("a prompt can contain only text, not \"\(other.type.prefix(50))\"")
+            if let other = last.parts.first(where: { $0.type != "text" && $0.type != "file" }) {
+                throw Self.unsupported(
+                    "a prompt can contain only text and files, not \"\(other.type.prefix(50))\"")
             }
             let content = last.parts.compactMap(\.text).joined(separator: "\n")
             var prompt = Prompt(content, id: last.id, whenBusy: whenBusy)
-            if trigger == "regenerate-message" { return .regenerate(prompt) }
+            let files = last.parts.filter { $0.type == "file" }
+            if trigger == "regenerate-message" { return .regenerate(prompt, files: files) }
             if messageId == last.id { prompt.replacing = last.id }
-            return .submit(prompt)
+            return .submit(prompt, files: files)
         }
         let approvals = last.parts.compactMap { part -> Approval? in
             guard part.state == "approval-responded", let decision = part.approval else { return nil }
@@ -61,7 +72,33 @@ struct ChatRequest: Codable, Sendable {
         return .decide(approvals)
     }
 
-    private static func unsupported(_ message: String) -> ActorError {
+    fileprivate static func unsupported(_ message: String) -> ActorError {
         ActorError("unsupported_request", message)
+    }
+}
+
+extension Turn {
+    /// Returns the blob that a file part refers to, or stores the content of its data URL as a blob.
+    mutating func blob(of part: ChatRequest.Part) throws -> Blob {
+        let url = (part.url ?? "").utf8
+        guard url.starts(with: "data:".utf8) else {
+            let path = Substring(url.prefix { $0 != UInt8(ascii: "?") }).split(separator: "/").suffix(2)
+            guard path.first == "blobs", let id = path.last else {
+                throw ChatRequest.unsupported("a file needs a data URL, or the path of a blob of this chat")
+            }
+            return try blobs.get(String(id))
+        }
+        let header = url.prefix { $0 != UInt8(ascii: ",") }
+        guard Substring(header).hasSuffix(";base64"),
+            let bytes = Data(base64Encoded: Data(url.dropFirst(header.count + 1)))
+        else {
+            throw ChatRequest.unsupported("the data URL of a file is not valid Base64")
+        }
+        let limit = definition.options.uploadBytesMax
+        guard limit > 0 else {
+            throw ChatRequest.unsupported("this chat accepts no files; set uploadBytesMax in its options")
+        }
+        guard bytes.count <= limit else { throw ActorError.tooLarge("the file", limit: limit) }
+        return blobs.store(bytes, name: part.filename, contentType: part.mediaType)
     }
 }

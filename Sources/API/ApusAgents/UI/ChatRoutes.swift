@@ -35,8 +35,8 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
 
     func post() async throws -> ActorHTTPResponse {
         switch try request.decode(ChatRequest.self).command() {
-        case .submit(let prompt): return try await submit(prompt, regenerates: false)
-        case .regenerate(let prompt): return try await submit(prompt, regenerates: true)
+        case .submit(let prompt, let files): return try await submit(prompt, files, regenerates: false)
+        case .regenerate(let prompt, let files): return try await submit(prompt, files, regenerates: true)
         case .decide(let approvals):
             try await reader.context.decide(approvals, as: reader.context.caller)
             guard let step = approvals.last.flatMap({ CallKey(publicID: $0.id) })?.message,
@@ -48,16 +48,25 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
         }
     }
 
-    private func submit(_ prompt: Prompt, regenerates: Bool) async throws -> ActorHTTPResponse {
+    private func submit(
+        _ prompt: Prompt, _ files: [ChatRequest.Part], regenerates: Bool
+    ) async throws -> ActorHTTPResponse {
         let id: String = try await reader.context.turn { turn in
             var prompt = prompt
             try AgentSchema.chat.create(in: turn.db)
             let transcript = Transcript(db: turn.db)
-            if let known = try prompt.id.flatMap(transcript.exchange(id:)) {
-                let text = try transcript.message(MessageKey(exchange: known.number, position: 0))?.message
-                    .text
+            let known = try prompt.id.flatMap(transcript.exchange(id:))
+            let stored = try known.flatMap(transcript.prompt(of:))
+            // A repeated message contains its data URLs again, which must not become new blobs.
+            let isRepeated =
+                prompt.replacing == nil && stored?.text == prompt.content
+                && stored?.files.count == files.count
+            prompt.files = isRepeated ? stored?.files : try files.map { try turn.blob(of: $0) }
+            if let known {
                 // After an edit that changes nothing, `useChat` has still dropped the later messages.
-                if regenerates || prompt.replacing != nil, text == prompt.content {
+                if regenerates || prompt.replacing != nil, stored?.text == prompt.content,
+                    stored?.files == prompt.files
+                {
                     try turn.regenerateAnswer(id: known.id)
                     return known.id
                 }

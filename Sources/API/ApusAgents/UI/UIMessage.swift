@@ -13,9 +13,21 @@ enum UIMessage {
     }
 
     static func prompt(of exchange: Exchange) -> RawJSON {
-        [
-            "id": .string(exchange.answer.id), "role": "user",
-            "parts": .array([["type": "text", "text": .string(exchange.prompt)]]),
+        var parts = (exchange.files ?? []).map { file -> RawJSON in
+            [
+                "type": "file", "mediaType": .string(file.contentType),
+                "filename": file.name.map(RawJSON.string), "url": .string(file.path),
+            ]
+        }
+        if parts.isEmpty || !exchange.prompt.isEmpty {
+            parts.append(["type": "text", "text": .string(exchange.prompt)])
+        }
+        let metadata: RawJSON = [
+            "createdAt": exchange.createdAt.map(RawJSON.string),
+            "status": .string(exchange.answer.status.rawValue),
+        ]
+        return [
+            "id": .string(exchange.answer.id), "role": "user", "parts": .array(parts), "metadata": metadata,
         ]
     }
 
@@ -24,7 +36,9 @@ enum UIMessage {
         let parts = exchange.steps.filter { !$0.isEmpty }.flatMap { [stepStart] + $0.map(part) }
         return [
             "id": .string(answerID(for: exchange.answer.id)), "role": "assistant", "parts": .array(parts),
-            "metadata": exchange.answer.uiMetadata,
+            "metadata": exchange.answer.uiMetadata.setting([
+                "finishedAt": exchange.finishedAt.map(RawJSON.string)
+            ]),
         ]
     }
 
@@ -45,7 +59,10 @@ enum UIMessage {
             case .failed: "output-error"
             case .denied: "output-denied"
             }
-        let approval: RawJSON = ["id": .string(use.id), "approved": use.isApproved.map(RawJSON.boolean)]
+        let approval: RawJSON = [
+            "id": .string(use.id), "approved": use.isApproved.map(RawJSON.boolean),
+            "decidedBy": use.decidedBy.map(RawJSON.string), "decidedAt": use.decidedAt.map(RawJSON.string),
+        ]
         let showsApproval = use.state == .awaitingApproval || use.isApproved != nil && use.state.isFinished
         return .object([
             ("type", .string("tool-\(use.name)")), ("toolCallId", .string(use.id)), ("state", state),

@@ -132,7 +132,11 @@ struct ForkRunner {
             let result: Result<RecordedValue, any Error>
             do {
                 result = .success(
-                    try await Self.$currentBranch.withValue(scope) { try await branch.body(scope) })
+                    try await Self.$currentBranch.withValue(scope) {
+                        try await OversizedTurn.$fails.withValue(branch.failsIfOversized) {
+                            try await branch.body(scope)
+                        }
+                    })
             } catch { result = .failure(error) }
             run.host.onShard {
                 run.state.forks.branches[ticket] = nil

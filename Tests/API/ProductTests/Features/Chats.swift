@@ -14,7 +14,7 @@ struct Helpdesk: ChatAgent {
     }
 
     /// A misbehavior of the model, which a prompt selects by its text.
-    enum Fault: String, Codable, CaseIterable { case rejects, refuses, truncates, invents }
+    enum Fault: String, Codable, CaseIterable { case rejects, refuses, truncates, invents, poisons }
 
     private struct Note: Codable, Sendable { var value: Int }
 
@@ -22,6 +22,9 @@ struct Helpdesk: ChatAgent {
         func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
             if request.messages.contains(where: { $0.text.hasPrefix(Fault.rejects.rawValue) }) {
                 throw ModelError(.invalidRequest, "filtered", status: 400)
+            }
+            if request.messages.last?.text == Fault.poisons.rawValue {
+                return ModelResponse(message: .assistant(Fault.rejects.rawValue), finishReason: .stop)
             }
             if let fault = Fault(rawValue: request.messages.last?.text ?? "") {
                 let call = ToolCall(
@@ -141,6 +144,13 @@ struct Chats: Feature {
         try verify(
             list("answered") == expected.answered, "each answer ends once, in the order of the prompts",
             "\(state ?? .null), expected \(expected)")
+        let hasFailed = prompts.last { [.completed, .failed].contains($0.status) }?.status == .failed
+        for (reason, applies) in [("approval", waiting != nil), ("failedAnswer", hasFailed)] {
+            let found = try await actor.world.get("/actors/count?kind=helpdesk&attention=\(reason)")
+            try verify(
+                found.body["count"]?.integer == (applies ? 1 : 0),
+                "a search finds the chats that need attention", "\(reason): \(found)")
+        }
     }
 
     // MARK: Model
@@ -184,6 +194,8 @@ struct Chats: Feature {
         }
         let isAudited = entries.contains { $0["command"]?.string == decision && $0["by"] == "operator" }
         try verify(isAudited || mayCrash, "the audit log has the decision and its caller", decision)
+        let decided = try await transcript(world).flatMap(\.toolUses).first { $0.id == uses[0].id }
+        try verify(decided?.decidedBy == "operator", "the transcript names the approver", decision)
         finish(waiting, runsTool: isApproved)
     }
 

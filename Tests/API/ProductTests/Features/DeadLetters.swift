@@ -37,6 +37,14 @@ struct DeadLetters: Feature {
 
     func check(_ actor: TestActor) async throws {
         guard actor.exists, let queues, queues.values.contains(where: { !$0.isEmpty }) else { return }
+        if actor.world.deployment.formatVersion == .current {
+            let page = try await actor.world.get("/actors?kind=subject&attention=deadLetters&fields=key")
+            let isFound = page.body["actors"]?.array?.contains {
+                $0["key"]?.array?.first?.string == actor.key
+            }
+            try verify(
+                isFound == (queues["letters"] != []), "a search finds dead letters", "\(actor.key): \(page)")
+        }
         for (name, expected) in queues {
             let found = try await messages(in: name, actor).map(\.body)
             try verify(

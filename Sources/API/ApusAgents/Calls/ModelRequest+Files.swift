@@ -1,0 +1,32 @@
+import Apus
+import ApusModels
+
+extension ModelRequest {
+    /// The maximum size of a request's files. In Base64, it stays below Anthropic's request limit of 32 MB.
+    static let fileBytesMax: Int = 20 << 20
+    static let filesMax: Int = 100
+
+    /// Loads the newest files that fit into one request. A provider replaces each other file with a note.
+    mutating func loadFiles(in step: StepAttempt) async throws {
+        let files = messages.flatMap(\.files)
+        var occurrences = Dictionary(files.map { ($0.id, 1) }, uniquingKeysWith: +)
+        var (bytesLeft, filesLeft) = (Self.fileBytesMax, Self.filesMax)
+        for file in files.reversed() where fileContents[file.id] == nil {
+            guard let count = occurrences.removeValue(forKey: file.id), count <= filesLeft else { continue }
+            do {
+                let bytes = try await step.blobs.bytes(of: file, upTo: bytesLeft / count)
+                fileContents[file.id] = bytes
+                (bytesLeft, filesLeft) = (bytesLeft - count * bytes.count, filesLeft - count)
+                step.heartbeat()
+            } catch let error as ActorError {
+                guard error.typedCode.isRetryable else { continue }
+                throw ModelError(.unreachable, "cannot read the file \(file.path): \(error.message)")
+            }
+        }
+    }
+}
+
+extension Blob {
+    /// The size of a text that costs about as many tokens. An image costs roughly 1,600 tokens.
+    var textEquivalentBytes: Int { min(max(0, size), contentType.hasPrefix("text/") ? 1 << 20 : 6_400) }
+}

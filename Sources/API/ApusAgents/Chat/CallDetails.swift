@@ -1,0 +1,21 @@
+import Apus
+
+/// The approver and the files of a tool call. Only calls that have one of them get a row in `agent_details`.
+struct CallDetails {
+    var decidedBy: String?
+    var decidedAt: String?
+    var files: [Blob]?
+
+    /// Stores the details. If the call already has a decision, only its files are added.
+    func store(for key: CallKey, in db: Database) throws {
+        guard decidedAt != nil || files != nil else { return }
+        try AgentSchema.details.create(in: db)
+        let json = try files.map { String(decoding: try PayloadCoding.encode($0), as: UTF8.self) }
+        try db.execute(
+            """
+            INSERT INTO agent_details VALUES (\(key.message.exchange), \(key.message.position), \(key.place),
+                \(decidedBy), \(decidedAt), \(json))
+            ON CONFLICT (exchange, position, place) DO UPDATE SET files = coalesce(files, excluded.files)
+            """)
+    }
+}
