@@ -247,3 +247,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: apus }
             exp_annotations: { summary: "some nodes run without --backup-to" }
+  - interval: 5m
+    input_series:
+      - { series: 'apus_actors_needing_attention{job="apus", kind="support", reason="approval"}', values: 1x300 }
+    alert_rule_test:
+      - { eval_time: 23h, alertname: ApusApprovalsOpen, exp_alerts: [] }
+      - eval_time: 25h
+        alertname: ApusApprovalsOpen
+        exp_alerts:
+          - exp_labels: { job: apus, kind: support, severity: ticket }
+            exp_annotations: { summary: "agents of kind support have had open approvals for a day" }

@@ -82,6 +82,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "more than a fifth of the agents' answers at {{ $labels.instance }} fail"
+      - alert: ApusApprovalsOpen
+        expr: sum by (job, kind) (apus_actors_needing_attention{reason="approval"}) > 0
+        for: 1d
+        labels: { severity: ticket }
+        annotations:
+          summary: "agents of kind {{ $labels.kind }} have had open approvals for a day"
       - alert: ApusDeadLetters
         expr: increase(apus_dead_letters_total[1h]) > 0
         labels: { severity: ticket }
