@@ -165,7 +165,7 @@ let package = Package(
 
         // The actor runtime and the workflow engine
         .target(
-            name: "ApusActorCore", dependencies: ["ApusBase", "ApusProtocol", deque],
+            name: "ApusActorCore", dependencies: ["ApusBase", "ApusProtocol", deque, heap],
             path: "Sources/Actors/ApusActorCore", swiftSettings: settings),
         .target(
             name: "ApusRuntime",

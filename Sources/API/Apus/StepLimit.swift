@@ -8,12 +8,15 @@ import ApusProtocol
 /// try await workflow.step("charge", limit: .concurrency("stripe", 3)) { try await payments.charge(12) }
 /// ```
 ///
-/// Each attempt waits for its turn, in order of arrival. The wait does not count toward the step's timeout.
-/// A step with an invalid limit fails without an attempt.
+/// Attempts start in order of arrival, unless you set a ``priority(_:)`` or a ``fairness(key:)``. The wait
+/// does not count toward the step's timeout. A step with an invalid limit fails without an attempt.
 public struct StepLimit: Hashable, Sendable {
     /// The name of the limit: 1 to 128 bytes of UTF-8.
     public let key: String
-    package var demand: LimitDemand = LimitDemand()
+    private var demand: LimitDemand = LimitDemand()
+    /// The limits that `and` has added, which have no others themselves.
+    private var others: [StepLimit] = []
+    package var group: LimitDemand.Group = LimitDemand.Group()
     private var invalidValue: String?
 
     /// Allows at most `count` attempts with this key to run at the same time.
@@ -31,7 +34,8 @@ public struct StepLimit: Hashable, Sendable {
 
     /// Adds a rate limit with the same key: `.concurrency("stripe", 3).rate(100, per: .seconds(1))`.
     ///
-    /// A limit can have four rates, each with its own cost. All of them apply.
+    /// A limit can have four rates, each with its own cost. All of them apply. After ``and(_:)``, the rate
+    /// belongs to the first key.
     public func rate(_ count: Int, per period: Duration, cost: Int = 1) -> StepLimit {
         var limit = self
         let micros = UInt64(clamping: period.wholeMicroseconds)
@@ -47,6 +51,48 @@ public struct StepLimit: Hashable, Sendable {
         return limit
     }
 
+    /// Starts this step before all waiting steps with a lower priority. The default is 0.
+    public func priority(_ priority: Int) -> StepLimit {
+        var limit = self
+        limit.group.priority = Int64(priority)
+        return limit
+    }
+
+    /// Shares the limit equally between fairness keys, so that one key's backlog does not block the others.
+    ///
+    /// Waiting steps of equal priority start round-robin, one for each fairness key.
+    /// - Parameter key: At most 128 bytes of UTF-8, such as a tenant's name. The default is the empty key.
+    public func fairness(key: String) -> StepLimit {
+        var limit = self
+        limit.group.fairnessKey = key.exact
+        if key.utf8.count > ActorKey.partBytesMax {
+            limit.invalidValue = "its fairness key is longer than \(ActorKey.partBytesMax) bytes"
+        }
+        return limit
+    }
+
+    /// Makes the step wait for a limit with another key too. A step can have four keys, and cannot deadlock.
+    ///
+    /// ```swift
+    /// .concurrency("mail/\(tenant)", 2).and(.rate("mail", 100, per: .seconds(1)))
+    /// ```
+    ///
+    /// The last priority and fairness key that you set apply to all keys. A retry delay pauses only the first
+    /// key.
+    public func and(_ other: StepLimit) -> StepLimit {
+        var (limit, added) = (self, other)
+        added.others = []
+        limit.others += [added] + other.others
+        if other.group.priority != 0 { limit.group.priority = other.group.priority }
+        if !other.group.fairnessKey.text.isEmpty { limit.group.fairnessKey = other.group.fairnessKey }
+        if limit.others.count >= LimitRequest.countMax {
+            limit.invalidValue = "a step can have at most \(LimitRequest.countMax) limit keys"
+        } else if Set(limit.keys.map(\.exact)).count <= limit.others.count {
+            limit.invalidValue = "the step names a key twice; add a rate to a key with `.rate(_:per:)`"
+        }
+        return limit
+    }
+
     private init(key: String) { self.key = key }
 
     private mutating func checked(_ value: Int, _ name: String, from least: Int) -> UInt64 {
@@ -56,7 +102,23 @@ public struct StepLimit: Hashable, Sendable {
         return UInt64(clamping: value)
     }
 
-    package var address: ActorAddress? { ActorAddress(limit: key) }
+    /// The demand on each key, in the order of acquisition.
+    package var requests: [LimitRequest] {
+        LimitRequest.inAcquisitionOrder(
+            ([self] + others).map { limit in
+                var request = LimitRequest(key: limit.key, demand: limit.demand)
+                request.demand.group = group
+                return request
+            })
+    }
+
+    package var keys: [String] { others.isEmpty ? [key] : requests.map(\.key) }
+
+    /// Describes the part of the limit that earlier format versions cannot enforce.
+    package var featureOfVersion4: String? {
+        if !others.isEmpty { return "a step with several limits" }
+        return demand.costs.count > 1 ? "a limit with several rates" : nil
+    }
 
     /// Why the limit is invalid; nil if it is valid.
     package var fault: String? {
@@ -64,6 +126,6 @@ public struct StepLimit: Hashable, Sendable {
             return
                 "the limit key is \(key.utf8.count) bytes long, but must have 1 to \(ActorKey.partBytesMax)"
         }
-        return invalidValue.map { "limit \"\(key)\" is invalid: \($0)" }
+        return invalidValue.map { "limit \"\(key)\" is invalid: \($0)" } ?? others.compactMap(\.fault).first
     }
 }

@@ -89,7 +89,8 @@ private struct Model {
         if let rate = override.rate { rates[rate.periodMicros == rates[1].periodMicros ? 1 : 0] = rate }
         let isDeclared = (waiting + holders).contains { $0.demand.rule.concurrency != nil }
         let slots = override.concurrency ?? (isDeclared ? declared.concurrency : nil) ?? .max
-        while holders.count < slots, let step = waiting.first(where: \.demand.isCompensation) ?? waiting.first
+        while holders.count < slots,
+            let step = waiting.first(where: \.demand.group.isCompensation) ?? waiting.first
         {
             for (index, rate) in rates.enumerated() {
                 let used = grants.filter { $0.time + rate.periodMicros > now }.map { $0.costs[index] }
@@ -289,7 +290,7 @@ private struct Model {
             var next = demand(
                 pick(0, 1) == 0 ? nil : pick(2, 4), (pick(4, 8), 10, pick(1, 3)),
                 (pick(9, 30), 40, pick(1, 4)))
-            next.isCompensation = pick(0, 0, 0, 1) == 1
+            next.group.isCompensation = pick(0, 0, 0, 1) == 1
             var grants: [UInt64] = []
             switch number == 1 ? 0 : random.next() % 12 {
             case 0...2:
@@ -310,7 +311,7 @@ private struct Model {
                 limit.queue.reset(at: limit.now)
             case 8:
                 guard let step = model.waiting.first else { break }
-                next.isCompensation = step.demand.isCompensation
+                next.group.isCompensation = step.demand.group.isCompensation
                 if next != step.demand { model.declared = next.rule.falling(backTo: model.declared) }
                 model.waiting[0].demand = next
                 limit.queue.redeclare(Harness.id(step.number), next, at: limit.now)

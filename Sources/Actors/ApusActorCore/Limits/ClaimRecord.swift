@@ -11,6 +11,12 @@ package struct ClaimRecord: Hashable, Sendable {
         case running
     }
 
+    /// A slot that the step was granted before it requested `limit`.
+    package struct Slot: Hashable, Sendable {
+        package let key: String
+        package let number: UInt64
+    }
+
     package var stage: Stage
     package var actor: ActorID
     package var address: ActorAddress
@@ -20,8 +26,13 @@ package struct ClaimRecord: Hashable, Sendable {
     package var limit: String?
     /// The number of the `acquire` message in the stream to the limit's partition.
     package var number: UInt64
+    /// The slots that a step with several limits has acquired so far. Requires format version 4.
+    package private(set) var held: [Slot] = []
+    /// The limits that the step requests after `limit`. Requires format version 4.
+    package var remaining: [LimitRequest] = []
 
-    private static let version: UInt8 = 1
+    /// The keys of all limits in the order of acquisition; empty if the step waits only for node capacity.
+    package var keys: [String] { limit.map { held.map(\.key) + [$0] + remaining.map(\.key) } ?? [] }
 
     package init(
         _ stage: Stage, actor: ActorID, address: ActorAddress, step: String, limit: String?,
@@ -31,30 +42,59 @@ package struct ClaimRecord: Hashable, Sendable {
         (self.step, self.limit, self.number) = (step, limit, number)
     }
 
+    /// Keeps the granted slot, and returns the demand to send to the next limit.
+    package mutating func advanceToNextLimit() -> LimitDemand? {
+        guard let granted = limit, !remaining.isEmpty else { return nil }
+        held.append(Slot(key: granted, number: number))
+        limit = remaining[0].key
+        return remaining.removeFirst().demand
+    }
+
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 64)
-        writer.byte(Self.version)
+        let hasSeveralLimits = !held.isEmpty || !remaining.isEmpty
+        writer.byte(hasSeveralLimits ? 2 : 1)
         writer.byte(stage.rawValue)
         writer.varint(actor.rawValue)
         writer.address(address)
         writer.string(step)
         writer.optional(limit) { $0.string($1) }
         writer.varint(number)
+        guard hasSeveralLimits else { return writer.bytes }
+        writer.varint(held.count)
+        for slot in held {
+            writer.string(slot.key)
+            writer.varint(slot.number)
+        }
+        writer.varint(remaining.count)
+        for request in remaining {
+            writer.string(request.key)
+            request.demand.write(to: &writer)
+        }
         return writer.bytes
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClaimRecord {
         var reader = ByteReader(bytes)
-        try reader.expect(version: version, of: "step claim")
+        let version = try reader.expect(version: 2, of: "step claim")
         let raw = try reader.byte()
         guard let stage = Stage(rawValue: raw) else {
             throw .unknown(what: "claim stage", value: UInt64(raw))
         }
-        let record = ClaimRecord(
+        var record = ClaimRecord(
             stage, actor: ActorID(rawValue: try reader.varint()), address: try reader.address(),
             step: try reader.string(),
             limit: try reader.optional { reader throws(WireError) in try reader.string() },
             number: try reader.varint())
+        if version > 1 {
+            for _ in 0..<(try reader.count("held limits", limit: LimitRequest.countMax)) {
+                record.held.append(Slot(key: try reader.string(), number: try reader.varint()))
+            }
+            for _ in 0..<(try reader.count("remaining limits", limit: LimitRequest.countMax)) {
+                record.remaining.append(
+                    LimitRequest(key: try reader.string(), demand: try LimitDemand(from: &reader)))
+            }
+        }
         try reader.finish()
         return record
     }

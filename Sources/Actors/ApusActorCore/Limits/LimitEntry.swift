@@ -24,6 +24,12 @@ package struct LimitEntry: Hashable, Sendable {
 
     /// Stored in version 2 of the encoding; nil for a step that arrived before format version 4.
     package var demand: LimitDemand?
+    /// The group's position in the round-robin order, if this step is its first and it differs from
+    /// `sequence`.
+    var groupPosition: UInt64?
+
+    var group: LimitDemand.Group { demand?.group ?? LimitDemand.Group() }
+    var isReserving: Bool { demand?.isReserving == true }
 
     package init(_ id: ID, actor: ActorID, address: ActorAddress, step: String, cost: UInt64, since: UInt64) {
         (self.id, self.actor, self.address) = (id, actor, address)
@@ -48,7 +54,10 @@ package struct LimitEntry: Hashable, Sendable {
         writer.string(step)
         writer.varint(cost)
         writer.varint(since)
-        demand?.write(to: &writer)
+        if let demand {
+            demand.write(to: &writer)
+            writer.optional(groupPosition) { $0.varint($1) }
+        }
         return writer.bytes
     }
 
@@ -62,7 +71,12 @@ package struct LimitEntry: Hashable, Sendable {
             address: try reader.address(), step: try reader.string(), cost: try LimitRule.count(&reader),
             since: try reader.varint().countable("a time"))
         (entry.isHolder, entry.sequence) = (isHolder, sequence)
-        if version > 1 { entry.demand = try LimitDemand(from: &reader) }
+        if version > 1 {
+            entry.demand = try LimitDemand(from: &reader)
+            entry.groupPosition = try reader.optional { reader throws(WireError) in
+                try reader.varint().countable("a limit's sequence")
+            }
+        }
         try reader.finish()
         return entry
     }

@@ -15,6 +15,8 @@ package enum LimitMessage: Hashable, Sendable {
     case demand(step: String, LimitDemand)
     /// Repeats the demand of a waiting step after a restart, which may have changed the step's code.
     case redeclare(number: UInt64, LimitDemand)
+    /// Reports that a holder with reserved costs has started. Requires format version 4.
+    case start(number: UInt64)
 
     /// The reply for a step that the limit does not know. A grant's reply is empty.
     package static let lostReply: [UInt8] = [1]
@@ -46,6 +48,9 @@ package enum LimitMessage: Hashable, Sendable {
             writer.byte(5)
             writer.varint(number)
             demand.write(to: &writer)
+        case .start(let number):
+            writer.byte(6)
+            writer.varint(number)
         case .check(let number):
             writer.byte(3)
             writer.varint(number)
@@ -66,6 +71,7 @@ package enum LimitMessage: Hashable, Sendable {
         case 3: message = .check(number: try reader.varint())
         case 4: message = .demand(step: try reader.string(), try LimitDemand(from: &reader))
         case 5: message = .redeclare(number: try reader.varint(), try LimitDemand(from: &reader))
+        case 6: message = .start(number: try reader.varint())
         case let tag: throw .unknown(what: "limit message", value: UInt64(tag))
         }
         try reader.finish()

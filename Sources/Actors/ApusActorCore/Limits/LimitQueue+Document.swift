@@ -6,7 +6,9 @@ extension LimitQueue {
     package func document(at now: UInt64, naming count: Int) -> Payload {
         let rates = bounds.rates.map { index, rate in
             var document = LimitRule(rate: rate).document
-            document.rateUsed = header.windows[index].used(at: now, under: rate)
+            document.rateUsed =
+                header.windows[index].used(at: now, under: rate)
+                &+ (reserved.totals.dropFirst(index).first ?? 0)
             return document
         }
         let document = LimitDocument {
@@ -26,6 +28,9 @@ extension LimitQueue {
         LimitDocument.Step {
             ($0.actor, $0.step) = (entry.address.description, entry.step)
             ($0.since, $0.cost) = (entry.since.instant, entry.cost)
+            $0.priority = entry.group.priority == 0 ? nil : Int(entry.group.priority)
+            $0.fairnessKey = entry.group.fairnessKey.text.isEmpty ? nil : entry.group.fairnessKey.text
+            $0.awaitsOtherLimit = entry.isHolder && entry.isReserving ? true : nil
         }
     }
 }

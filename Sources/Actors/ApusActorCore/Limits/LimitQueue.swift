@@ -1,8 +1,7 @@
 import ApusBase
 import ApusProtocol
-import DequeModule
 
-/// One limit key: its holders, and its waiting steps in order of arrival.
+/// One limit key: its holders and its waiting steps.
 ///
 /// Report each event, and then call `advance`, which returns the grants and the operations for one record.
 /// Times are in microseconds since 1970.
@@ -31,10 +30,8 @@ package struct LimitQueue: Sendable {
     private(set) var holders: [LimitEntry.ID: LimitEntry] = [:]
     /// The waiting steps. They are kept encoded, which halves their memory use.
     private var waiters: [LimitEntry.ID: [UInt8]] = [:]
-    /// The IDs of the waiting steps in arrival order. IDs of released steps are removed lazily.
-    private var order = Deque<LimitEntry.ID>()
-    /// The waiting compensations, which precede `order`.
-    private var compensations: Deque<LimitEntry.ID> = []
+    private var order: WaitingOrder = WaitingOrder()
+    private(set) var reserved: ReservedCosts = ReservedCosts()
     /// The number of entries that declare each type of bound. A bound that none declares delays no step.
     private var declarers: (concurrency: Int, rate: Int) = (0, 0)
     private var nextSequence: UInt64 = 0
@@ -74,7 +71,12 @@ package struct LimitQueue: Sendable {
 
     /// The first waiting steps.
     func next(_ count: Int) -> [LimitEntry] {
-        Array([compensations, order].joined().lazy.compactMap(waiter).prefix(count))
+        var (order, entries) = (order, [LimitEntry]())
+        while entries.count < count, let entry = order.first.flatMap(waiter) {
+            order.remove(entry, movingGroupTo: nextSequence + UInt64(entries.count))
+            entries.append(entry)
+        }
+        return entries
     }
 
     private func waiter(_ id: LimitEntry.ID) -> LimitEntry? {
@@ -98,40 +100,64 @@ package struct LimitQueue: Sendable {
             declared: isInUse ? rule.falling(backTo: header.declared) : rule, override: header.override,
             at: entry.since)
         count(entry, 1)
+        enqueue(entry)
+    }
+
+    private mutating func enqueue(_ entry: LimitEntry) {
+        // A partition that has lost records reuses message numbers. The earlier step no longer exists.
+        release(entry.id, pauseMicros: 0, at: entry.since)
         var entry = entry
-        entry.sequence = nextSequence
+        (entry.sequence, entry.groupPosition) = (nextSequence, nil)
         nextSequence += 1
+        order.append(entry)
+        store(waiter: entry)
+    }
+
+    private mutating func dequeue(_ entry: LimitEntry, isGranted: Bool = false) {
+        waiters[entry.id] = nil
+        guard let (id, position) = order.remove(entry, movingGroupTo: isGranted ? nextSequence : nil),
+            var successor = waiter(id)
+        else { return }
+        nextSequence += 1
+        successor.groupPosition = position
+        store(waiter: successor)
+    }
+
+    private mutating func store(waiter entry: LimitEntry) {
         waiters[entry.id] = entry.encoded()
-        if entry.demand?.isCompensation == true {
-            compensations.append(entry.id)
-        } else {
-            order.append(entry.id)
-        }
         changed.append(entry.id)
     }
 
-    /// Applies a waiting step's changed declaration. The step keeps its place.
+    /// Applies a waiting step's changed declaration. The step keeps its place unless its group has changed.
     package mutating func redeclare(_ id: LimitEntry.ID, _ demand: LimitDemand, at now: UInt64) {
         guard var entry = waiter(id), entry.demand != demand else { return }
+        let changesGroup = entry.group != demand.group
+        if changesGroup { dequeue(entry) }
         count(entry, -1)
         (entry.demand, entry.cost) = (demand, demand.costs.first ?? 1)
         count(entry, 1)
-        waiters[id] = entry.encoded()
-        changed.append(id)
+        if changesGroup { enqueue(entry) } else { store(waiter: entry) }
         header.set(declared: demand.rule.falling(backTo: header.declared), override: header.override, at: now)
+    }
+
+    /// Counts the reserved costs of a holder toward the rates, because its attempt has started.
+    package mutating func start(_ id: LimitEntry.ID, at now: UInt64) {
+        guard let entry = holders[id], entry.isReserving else { return }
+        reserved.remove(entry)
+        holders[id]?.demand?.isReserving = false
+        changed.append(id)
+        let costs = entry.costs(for: header.countedRates)
+        for (index, rate) in bounds.rates { header.windows[index].add(costs[index], at: now, under: rate) }
     }
 
     /// Frees a slot or a place in the queue. Repeating a release has no effect.
     package mutating func release(_ id: LimitEntry.ID, pauseMicros: UInt64, at now: UInt64) {
         guard let entry = holders.removeValue(forKey: id) ?? waiter(id) else { return }
-        waiters[id] = nil
+        if entry.isHolder { reserved.remove(entry) } else { dequeue(entry) }
         count(entry, -1)
         changed.append(id)
         header.pausedUntil = max(
             header.pausedUntil, pauseMicros == 0 ? 0 : now + min(pauseMicros, Self.pauseMicrosMax))
-        guard order.count + compensations.count > 2 * waiters.count + 64 else { return }
-        order = order.filter { waiters[$0] != nil }
-        compensations = compensations.filter { waiters[$0] != nil }
     }
 
     /// Overrides the bounds that `rule` specifies, and leaves the other overrides unchanged.
@@ -165,13 +191,12 @@ package struct LimitQueue: Sendable {
         var progress = Progress()
         let (concurrency, rates) = bounds
         header.expire(at: now)
-        while let id = compensations.first ?? order.first, UInt64(holders.count) < concurrency ?? .max {
-            guard var entry = waiter(id) else {
-                _ = compensations.popFirst() ?? order.popFirst()
-                continue
-            }
+        reserved.update(for: header.countedRates, holders: holders.values)
+        while UInt64(holders.count) < concurrency ?? .max, let id = order.first, var entry = waiter(id) {
             let costs = entry.costs(for: header.countedRates)
-            let times = rates.compactMap { header.windows[$0].time(for: costs[$0], under: $1) }
+            let times = rates.compactMap {
+                header.windows[$0].time(for: costs[$0], reserved: reserved.totals[$0], under: $1)
+            }
             let start: UInt64? = times.count == rates.count ? times.max() ?? 0 : nil
             progress.deadline = start.map { max($0, header.pausedUntil, now) }
             guard progress.deadline == now, progress.grants.count < Self.grantsMax else { break }
@@ -180,10 +205,13 @@ package struct LimitQueue: Sendable {
                 break
             }
             (entry.isHolder, entry.since, progress.deadline) = (true, now, nil)
-            (holders[id], waiters[id]) = (entry, nil)
-            _ = compensations.popFirst() ?? order.popFirst()
+            holders[id] = entry
             if changed.last != id { changed.append(id) }
-            for (index, rate) in rates { header.windows[index].add(costs[index], at: now, under: rate) }
+            dequeue(entry, isGranted: true)
+            reserved.add(entry)
+            for (index, rate) in rates where !entry.isReserving {
+                header.windows[index].add(costs[index], at: now, under: rate)
+            }
             progress.grants.append(entry)
         }
         progress.grants += audit(at: now).filter { canNotify($0.id.source) }
@@ -238,7 +266,7 @@ package struct LimitQueue: Sendable {
         _ items: some Sequence<(id: [UInt8], value: [UInt8])>
     ) throws(WireError) -> [ActorAddress: LimitQueue] {
         var queues: [ActorAddress: LimitQueue] = [:]
-        var arrivals: [ActorAddress: [(sequence: UInt64, id: LimitEntry.ID, isFirst: Bool)]] = [:]
+        var arrivals: [ActorAddress: [(sequence: UInt64, id: LimitEntry.ID)]] = [:]
         for (id, value) in items {
             var reader = ByteReader(id)
             let key = try reader.string()
@@ -249,22 +277,24 @@ package struct LimitQueue: Sendable {
                 queue.storedHeader = queue.header
             } else {
                 let entry = try LimitEntry.decode(value)
-                queue.nextSequence = max(queue.nextSequence, entry.sequence + 1)
+                queue.nextSequence = max(
+                    queue.nextSequence, entry.sequence + 1, (entry.groupPosition ?? 0) + 1)
                 queue.count(entry, 1)
                 if entry.isHolder {
                     queue.holders[entry.id] = entry
                 } else {
-                    queue.waiters[entry.id] = value
-                    arrivals[address, default: []].append(
-                        (entry.sequence, entry.id, entry.demand?.isCompensation == true))
+                    guard queue.waiters.updateValue(value, forKey: entry.id) == nil else {
+                        throw .invalid("a limit has the same step twice")
+                    }
+                    arrivals[address, default: []].append((entry.sequence, entry.id))
                 }
             }
             queues[address] = queue
         }
         for (address, waiting) in arrivals {
-            let sorted = waiting.sorted { $0.sequence < $1.sequence }
-            queues[address]?.order = Deque(sorted.filter { !$0.isFirst }.map(\.id))
-            queues[address]?.compensations = Deque(sorted.filter(\.isFirst).map(\.id))
+            for (_, id) in waiting.sorted(by: { $0.sequence < $1.sequence }) {
+                if let entry = queues[address]?.waiter(id) { queues[address]?.order.append(entry) }
+            }
         }
         return queues
     }

@@ -46,9 +46,10 @@ struct RateWindow: Hashable, Sendable {
 
     /// Returns the earliest time at which `cost` can be granted, or nil for never. A cost that
     /// exceeds the rate is granted once the window is empty, so that it cannot block the queue permanently.
-    func time(for cost: UInt64, under rate: LimitRule.Rate) -> UInt64? {
-        guard rate.count > 0 else { return nil }
-        var (left, time) = (buckets.reduce(0) { $0 + $1.cost }, 0 as UInt64)
+    /// - Parameter reserved: further cost that counts toward the rate and does not expire.
+    func time(for cost: UInt64, reserved: UInt64, under rate: LimitRule.Rate) -> UInt64? {
+        guard rate.count > 0, reserved <= rate.count - min(cost, rate.count) else { return nil }
+        var (left, time) = (buckets.reduce(reserved) { $0 + $1.cost }, 0 as UInt64)
         for bucket in buckets where left + cost > rate.count {
             left -= bucket.cost
             time = max(time, bucket.last + rate.periodMicros)

@@ -5,8 +5,8 @@ import DequeModule
 /// Selects the waiting claims that their limits must confirm, because a forced promotion can lose a request
 /// or its grant.
 ///
-/// A limit grants in order of arrival, so a lost claim becomes the partition's oldest for its key. Only that
-/// claim is checked regularly. If it was lost, all claims for the key are checked.
+/// A limit grants each group in order of arrival, so a lost claim becomes the partition's oldest for its key
+/// and group. Only that claim is checked regularly. If it was lost, all claims for the key are checked.
 struct ClaimAudit {
     /// The range of the audit interval. It doubles while no claim is lost, so that long waits cost little.
     private static let intervalMicros: ClosedRange<UInt64> = 60_000_000...480_000_000
@@ -33,17 +33,17 @@ struct ClaimAudit {
     }
 
     private mutating func select(from claims: some Sequence<StepClaim>) {
-        var oldest: [ExactString: StepClaim] = [:]
+        var oldest: [ExactString: [LimitDemand.Group: StepClaim]] = [:]
         var selected: [StepClaim] = []
         for claim in claims where claim.phase == .waitingForLimit {
             guard let key = claim.record.limit else { continue }
             if keysWithLosses.contains(key.exact) {
                 selected.append(claim)
-            } else if claim.sequence < oldest[key.exact]?.sequence ?? .max {
-                oldest[key.exact] = claim
+            } else if claim.sequence < oldest[key.exact]?[claim.group]?.sequence ?? .max {
+                oldest[key.exact, default: [:]][claim.group] = claim
             }
         }
-        pending = Deque((selected + oldest.values).sorted { $0.sequence < $1.sequence })
+        pending = Deque((selected + oldest.values.flatMap(\.values)).sorted { $0.sequence < $1.sequence })
         intervalMicros =
             keysWithLosses.isEmpty
             ? min(2 * intervalMicros, Self.intervalMicros.upperBound) : Self.intervalMicros.lowerBound

@@ -10,38 +10,70 @@ import DequeModule
 struct ClaimChanges {
     enum Change {
         case acquire(LimitMessage)
-        case redeclare(LimitDemand)
+        /// Requests the next limit, after a grant that arrived while the claim held this many other slots.
+        case acquireNext(heldCount: Int)
+        case redeclare([LimitRequest])
         case store
+        case start
         case check
-        case remove(pauseMicros: UInt64)
+        case remove(pause: Pause?)
     }
+
+    /// How long a limit must wait before it grants another slot.
+    typealias Pause = (key: String, duration: Duration)
 
     /// The maximum number of changes in a record. They must fit in the space that `RecordAdmission` reserves.
     static let perRecordMax = 128
 
-    private var changes = Deque<(claim: StepClaim, change: Change)>()
+    private var changes: Deque<(claim: StepClaim, change: Change, weight: Int)> = []
+    /// The number of changes. A change counts once for each limit of its claim.
+    private(set) var count: Int = 0
 
-    var count: Int { changes.count }
-
-    mutating func add(_ change: Change, of claim: StepClaim) { changes.append((claim, change)) }
+    mutating func add(_ change: Change, of claim: StepClaim) {
+        let weight = 1 + claim.record.held.count + claim.record.remaining.count
+        changes.append((claim, change, weight))
+        count += weight
+    }
 
     mutating func write(to body: inout TurnBody, _ outbox: Outbox) {
-        for _ in 0..<Self.perRecordMax {
-            guard let (claim, change) = changes.popFirst() else { return }
-            switch change {
-            case .redeclare(let demand):
-                _ = Self.send(.redeclare(number: claim.record.number, demand), for: claim, in: &body, outbox)
-            case .acquire(let message):
-                claim.record.number = Self.send(message, for: claim, in: &body, outbox)
-                body.append(Self.store(claim))
-            case .store: body.append(Self.store(claim))
-            case .check: _ = Self.send(.check(number: claim.record.number), for: claim, in: &body, outbox)
-            case .remove(let pause):
-                _ = Self.send(
-                    .release(number: claim.record.number, pauseMicros: pause), for: claim, in: &body, outbox)
-                body.append(.ofPartition(.delete(.claim, id: TurnOperation.itemID(claim.sequence))))
-            }
+        let end = count - Self.perRecordMax
+        while count > end, let (claim, change, weight) = changes.popFirst() {
+            count -= weight
+            Self.write(change, of: claim, to: &body, outbox)
         }
+    }
+
+    private static func write(
+        _ change: Change, of claim: StepClaim, to body: inout TurnBody, _ outbox: Outbox
+    ) {
+        @discardableResult func send(_ message: LimitMessage, to key: String?) -> UInt64 {
+            Self.send(message, to: key, for: claim, in: &body, outbox)
+        }
+        let (key, number, held) = (claim.record.limit, claim.record.number, claim.record.held)
+        switch change {
+        case .acquire(let message): claim.record.number = send(message, to: key)
+        case .acquireNext(let heldCount):
+            guard held.count == heldCount, let demand = claim.record.advanceToNextLimit() else { return }
+            claim.record.number = send(.demand(step: claim.record.step, demand), to: claim.record.limit)
+        case .redeclare(let requests):
+            send(.redeclare(number: number, requests[held.count].demand), to: key)
+            guard !claim.record.remaining.isEmpty else { return }
+            claim.record.remaining = Array(requests.dropFirst(held.count + 1))
+        case .store: break
+        case .start: for slot in held { send(.start(number: slot.number), to: slot.key) }
+        case .check:
+            send(.check(number: number), to: key)
+            return
+        case .remove(let pause):
+            func release(_ key: String?, _ number: UInt64) {
+                let micros = pause?.key == key ? pause?.duration.wholeMicroseconds : nil
+                send(.release(number: number, pauseMicros: UInt64(clamping: micros ?? 0)), to: key)
+            }
+            release(key, number)
+            for slot in held { release(slot.key, slot.number) }
+            return body.append(.ofPartition(.delete(.claim, id: TurnOperation.itemID(claim.sequence))))
+        }
+        body.append(store(claim))
     }
 
     static func store(_ claim: StepClaim) -> TurnOperation {
@@ -50,9 +82,10 @@ struct ClaimChanges {
 
     /// - Returns: the message's number; 0 if the claim has no limit.
     private static func send(
-        _ message: LimitMessage, for claim: StepClaim, in body: inout TurnBody, _ outbox: Outbox
+        _ message: LimitMessage, to key: String?, for claim: StepClaim, in body: inout TurnBody,
+        _ outbox: Outbox
     ) -> UInt64 {
-        guard let limit = claim.record.limit.flatMap(ActorAddress.init(limit:)) else { return 0 }
+        guard let limit = key.flatMap(ActorAddress.init(limit:)) else { return 0 }
         // All messages of a claim use the flow of its first one, so that they stay in order.
         let usesLimitFlow =
             if case .demand = message { true } else { claim.record.number > LimitMessage.flowOffset }

@@ -57,6 +57,10 @@ final class Limiter {
                 queue.release(
                     LimitEntry.ID(source: place.source, number: number), pauseMicros: pause, at: now)
             }
+        case .start(let number):
+            update(message.target, recording: [position]) { queue, now in
+                queue.start(LimitEntry.ID(source: place.source, number: number), at: now)
+            }
         case .check(let number):
             let queue = queues[message.target] ?? LimitQueue(key: message.target.limitKey)
             let id = LimitEntry.ID(source: place.source, number: number)

@@ -26,6 +26,8 @@ final class StepClaim {
     var offeredAt: UInt64 = 0
     /// Whether the claim is from an earlier epoch, and this node's code has not reached its step yet.
     var isInherited: Bool = false
+    /// The step's group within its limits; the default group until this node's code has reached the step.
+    var group: LimitDemand.Group = LimitDemand.Group()
     /// Whether other steps of the run wait for this claim to leave the backlog.
     var hasFollowers: Bool = false
 

@@ -7,8 +7,9 @@ import ApusWorkflowCore
 
 /// The claims of a partition's steps (`docs/internals/decisions/0030-flow-control.md`).
 ///
-/// A slot cannot leak, because every claim that has one is in one of three phases. It waits for the node's
-/// capacity; or it is offered, and is removed unless its step starts soon; or its attempt runs in this epoch.
+/// A slot cannot leak, because every claim that has one is in one of four phases. It waits for a later limit,
+/// or for the node's capacity; or it is offered, and is removed unless its step starts soon; or its attempt
+/// runs in this epoch.
 final class StepClaims {
     /// How long a replay may take to reach the step of an offer.
     private static let offerMicros: UInt64 = 10_000_000
@@ -66,7 +67,9 @@ final class StepClaims {
     /// Queues a step at its limit, or at the node. The next record stores the claim.
     /// - Returns: nil if the outbox has no room for the request.
     func add(step: String, _ limit: StepLimit?, of actor: ActorID, at address: ActorAddress) -> StepClaim? {
-        do { try partition.outbox.checkRoom(for: limit?.address.map { [($0, 1_024)] } ?? []) } catch {
+        let requests = limit?.requests ?? []
+        let targets = requests.compactMap { ActorAddress(limit: $0.key) }
+        do { try partition.outbox.checkRoom(for: targets.map { ($0, 1_024) }) } catch {
             return nil
         }
         // Flush earlier changes, so that the claim is stored in the record that clears the actor's wake time.
@@ -74,8 +77,10 @@ final class StepClaims {
         let claim = insert(
             ClaimRecord(
                 limit == nil ? .ready : .waiting, actor: actor, address: address, step: step,
-                limit: limit?.key))
-        let message: LimitMessage? = limit.map {
+                limit: requests.first?.key))
+        claim.record.remaining = Array(requests.dropFirst())
+        if let limit { claim.group = limit.group }
+        let message: LimitMessage? = requests.first.map {
             shard.store.formatVersion >= .v4
                 ? .demand(step: step, $0.demand)
                 : .acquire(step: step, rule: $0.demand.rule, cost: $0.demand.costs.first ?? 1)
@@ -96,10 +101,11 @@ final class StepClaims {
     /// Sends the limit of an inherited claim again, as this node's code declares it.
     func confirm(_ claim: StepClaim, _ limit: StepLimit) {
         guard exchange(&claim.isInherited, with: false), claim.phase == .waitingForLimit else { return }
-        guard shard.store.formatVersion < .v4 else { return note(.redeclare(limit.demand), of: claim) }
+        claim.group = limit.group
+        guard shard.store.formatVersion < .v4 else { return note(.redeclare(limit.requests), of: claim) }
         shard.upgradeWaitlist.add(until: .v4) {
             if claim.phase == .waitingForLimit {
-                claim.partition.claims.note(.redeclare(limit.demand), of: claim)
+                claim.partition.claims.note(.redeclare(limit.requests), of: claim)
             }
         }
     }
@@ -118,18 +124,17 @@ final class StepClaims {
         capacity.move(claim, to: .running)
         resumeFollowers(of: claim)
         claim.record.stage = .running
-        note(.store, of: claim)
+        note(.start, of: claim)
     }
 
-    /// Releases the claim's slot or its place in a queue.
-    /// - Parameter pause: how long the limit must wait before it grants another slot.
-    func remove(_ claim: StepClaim, pause: Duration? = nil) {
+    /// Releases the claim's slots and its place in a queue.
+    func remove(_ claim: StepClaim, pause: ClaimChanges.Pause? = nil) {
         guard claim.phase != .removed else { return }
         capacity.move(claim, to: .removed)
         resumeFollowers(of: claim)
         byActor[claim.record.actor]?.removeAll { $0 === claim }
         if byActor[claim.record.actor]?.isEmpty == true { byActor[claim.record.actor] = nil }
-        note(.remove(pauseMicros: UInt64(clamping: pause?.wholeMicroseconds ?? 0)), of: claim)
+        note(.remove(pause: pause), of: claim)
     }
 
     /// Removes the claims of a run that has ended, or that continues only after a command or a deployment.
@@ -156,6 +161,8 @@ final class StepClaims {
 
     /// Records a limit's response together with the stream position.
     func receive(_ grant: ActorMessage, at place: InboxPosition) {
+        // Flush earlier changes, so that the request for a further limit is stored together with this grant.
+        if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
         var operations = [partition.inbox.note(place)]
         defer { partition.record(operations) }
         guard case .answer(let number, let reply) = grant.content else { return }
@@ -163,11 +170,14 @@ final class StepClaims {
         let key = grant.sender.limitKey
         guard
             let claim = self[grant.actorID].first(where: {
-                $0.record.number == number && $0.record.limit == key
+                $0.record.number == number && $0.record.limit?.exact == key.exact
             }
             )
         else {
-            if isLost { return }
+            let isHeld = self[grant.actorID].contains {
+                $0.record.held.contains { $0.number == number && $0.key == key }
+            }
+            if isLost || isHeld { return }
             // The claim was released while the grant was in flight, or was lost. Return the slot.
             let unknown = ClaimRecord(
                 .ready, actor: grant.actorID, address: grant.target, step: "", limit: key, number: number)
@@ -179,6 +189,8 @@ final class StepClaims {
             claim.record.limit = nil
             audit.noteLoss(at: key)
             scheduleAudit()
+        } else if !claim.record.remaining.isEmpty {
+            return note(.acquireNext(heldCount: claim.record.held.count), of: claim)
         }
         claim.record.stage = .ready
         operations.append(ClaimChanges.store(claim))

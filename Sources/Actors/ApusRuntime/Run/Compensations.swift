@@ -162,7 +162,7 @@ struct Compensations {
             throw RunClosed()
         }
         var urgent = limit
-        urgent?.demand.isCompensation = true
+        urgent?.group.isCompensation = true
         let request = StepRequest(compensating: step, in: scope, limit: urgent, body)
         run.steps.start(request, at: node, run.state.core.history.recorded(at: node), continuation)
     }

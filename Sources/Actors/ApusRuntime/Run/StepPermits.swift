@@ -64,7 +64,7 @@ struct StepPermits {
             step.claim = claim
             if let move = run.state.core.admit(step.ticket, at: run.now) { run.steps.perform(move, of: step) }
         case let access?:
-            let goal = RunCore.Wait.Goal.permit(step: path, limit: limit?.key)
+            let goal = RunCore.Wait.Goal.permit(step: path, limits: limit?.keys ?? [])
             _ = run.state.core.wait(
                 for: goal, at: step.request.scope, until: deadline(access), as: step.ticket)
             began(step.ticket, access)
@@ -91,7 +91,8 @@ struct StepPermits {
             }
         }
         began(
-            run.waits.add(.permit(step: path, limit: limit?.key), at: scope, until: deadline(access), wait),
+            run.waits.add(
+                .permit(step: path, limits: limit?.keys ?? []), at: scope, until: deadline(access), wait),
             access)
     }
 
@@ -104,11 +105,12 @@ struct StepPermits {
         for step: String, _ limit: StepLimit?, ticket: RunCore.Ticket?
     ) throws(RunClosed) -> Access {
         guard let claims = run.host.claims else { return .granted(nil) }
+        let keys = limit?.keys ?? []
         let known = ownClaims.first { claim in
             claim.ticket.map { $0 == ticket }
-                ?? (claim.record.step == step && [limit?.key, nil].contains(claim.record.limit))
+                ?? (claim.record.step == step && [keys, []].contains(claim.record.keys))
         }
-        if let known, known.record.limit == limit?.key {
+        if let known, known.record.keys == keys {
             if let limit { claims.confirm(known, limit) }
             return known.phase == .offered ? .granted(known) : .queued(known)
         }
@@ -122,11 +124,11 @@ struct StepPermits {
             let error = ActorError.upgradePending("a step with a limit", needs: .v3)
             throw run.stall(error.stallReason, cause: error)
         }
-        if limit?.demand.costs.count ?? 0 > 1, run.host.formatVersion < .v4 {
-            let error = ActorError.upgradePending("a limit with several rates", needs: .v4)
+        if run.host.formatVersion < .v4, let feature = limit?.featureOfVersion4 {
+            let error = ActorError.upgradePending(feature, needs: .v4)
             throw run.stall(error.stallReason, cause: error)
         }
-        let key = (limit?.key ?? "").exact
+        let key = keys.joined(separator: "\n").exact
         if followOwnClaim(for: key) { return .deferred(key: key) }
         return claims.add(step: step, limit, of: run.host.id, at: run.host.address).map { .queued($0) }
             ?? .outboxFull
@@ -137,7 +139,7 @@ struct StepPermits {
     private func followOwnClaim(for key: ExactString) -> Bool {
         guard run.host.claims?.capacity.isBacklogFull == true,
             let claim = ownClaims.first(where: {
-                $0.phase != .running && ($0.record.limit ?? "").exact == key
+                $0.phase != .running && $0.record.keys.joined(separator: "\n").exact == key
             })
         else { return false }
         claim.hasFollowers = true
@@ -192,7 +194,8 @@ struct StepPermits {
         step.occupiesNode = false
         run.host.claims?.capacity.attemptEnded()
         if let claim = step.claim.take() {
-            run.host.claims?.remove(claim, pause: step.limitPause.take() ?? pause)
+            let (key, delay) = (step.request.limit?.key ?? "", step.limitPause.take() ?? pause)
+            run.host.claims?.remove(claim, pause: delay.map { (key, $0) })
         }
     }
 

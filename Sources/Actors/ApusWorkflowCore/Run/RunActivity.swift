@@ -90,8 +90,10 @@ struct RunActivity {
             return "a message in " + queues.map { "\"\($0)\"" }.joined(separator: " or ")
         case .answer(let target, _): return "the answer of \(target)"
         case .room(let target): return "room for a message to \(target)"
-        case .permit(let step, let limit?): return "a slot of limit \"\(limit)\" for step \"\(step)\""
-        case .permit(let step, nil): return "free capacity on the node for step \"\(step)\""
+        case .permit(let step, []): return "free capacity on the node for step \"\(step)\""
+        case .permit(let step, let limits):
+            let names = limits.map { "limit \"\($0)\"" }.joined(separator: " and ")
+            return "a slot of \(names) for step \"\(step)\""
         }
     }
 

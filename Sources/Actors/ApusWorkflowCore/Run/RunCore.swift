@@ -23,8 +23,8 @@ package struct RunCore: ~Copyable, Sendable {
             case answer(target: String, needsRun: Bool = false)
             /// Outbox capacity for a message to another actor.
             case room(target: String)
-            /// A permit to run `step`, from the named limit or, if `limit` is nil, from the node's capacity.
-            case permit(step: String, limit: String?)
+            /// A permit to run `step`, from the named limits or, if there are none, from the node's capacity.
+            case permit(step: String, limits: [String])
         }
 
         package var goal: Goal

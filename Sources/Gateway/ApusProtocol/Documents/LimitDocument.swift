@@ -30,6 +30,10 @@ package struct LimitDocument: WireDocument {
         package var step: String = ""
         package var since: Instant = .zero
         package var cost: UInt64 = 0
+        package var priority: Int?
+        package var fairnessKey: String?
+        /// Set for a holder that has not started, because it needs another limit too.
+        package var awaitsOtherLimit: Bool?
         package init() {}
     }
 

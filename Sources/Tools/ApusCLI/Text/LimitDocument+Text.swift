@@ -12,6 +12,16 @@ extension LimitDocument.Rule {
     }
 }
 
+extension LimitDocument.Step {
+    fileprivate var text: String {
+        let notes: [String?] = [
+            priority.map { "priority \($0)" }, fairnessKey.map { "fairness key \($0)" },
+            awaitsOtherLimit == true ? "waiting for another limit" : nil,
+        ]
+        return ([step] + notes.compactMap { $0 }).joined(separator: ", ")
+    }
+}
+
 extension LimitDocument {
     private var rule: String {
         Rule {
@@ -50,7 +60,7 @@ extension LimitDocument {
         for (title, steps) in [("HOLDER", holders[...]), ("NEXT", next.prefix(10))] where !steps.isEmpty {
             var table = TextTable([(title, .left), ("STEP", .left), ("FOR", .right)])
             for step in steps {
-                table.add([step.actor, Phrases.oneLine(step.step), Phrases.duration(now - step.since)])
+                table.add([step.actor, Phrases.oneLine(step.text), Phrases.duration(now - step.since)])
             }
             lines += [""] + table.lines(.automatic)
         }
