@@ -5,10 +5,11 @@ enum ItemIdentity {
     private static let depthMax: Int = 16
 
     /// Identifies new items by their IDs if those are unique, and otherwise by their values.
-    static func record<Item>(_ items: [Item]) -> FanOutItems {
+    /// - Returns: nil if there are no items, or more than a fork allows.
+    static func record<Item>(_ items: [Item]) -> FanOutItems? {
+        guard 1...BranchRecord.countMax ~= items.count else { return nil }
         let ids: [[UInt8]] = Item.self is any Identifiable.Type ? json(of: items, usesIDs: true) : []
-        let usesIDs = Set(ids).count == items.count
-        return FanOutItems(usesIDs ? ids : json(of: items, usesIDs: false), usesIDs: usesIDs)
+        return FanOutItems(json(of: items, usesIDs: false), ids: Set(ids).count == items.count ? ids : nil)
     }
 
     static func json<Item>(of items: [Item], usesIDs: Bool) -> [[UInt8]] {

@@ -42,10 +42,12 @@ package protocol RunDriver: AnyObject, Sendable {
     ) async throws -> LoopEntryPoint
     /// Ends an iteration and enters the next one.
     @concurrent func nextIteration(
-        of loop: WorkflowCore.Node, after iteration: UInt64, scope: WorkflowCore.Node, state: [UInt8]
+        of loop: WorkflowCore.Node, after iteration: UInt64, scope: WorkflowCore.Node, state: [UInt8],
+        keepsIterations: Bool
     ) async throws -> WorkflowCore.Node
     @concurrent func endLoop(
-        _ loop: WorkflowCore.Node, iteration: UInt64, scope: WorkflowCore.Node, result: [UInt8]
+        _ loop: WorkflowCore.Node, iteration: UInt64, scope: WorkflowCore.Node, result: [UInt8],
+        keepsIterations: Bool
     ) async throws
     /// Handles the messages that a scope took but did not complete before it threw (W34).
     @concurrent func failScope(_ scope: WorkflowCore.Node, _ error: any Error) async throws
@@ -85,7 +87,7 @@ package protocol RunDriver: AnyObject, Sendable {
         _ name: String, _ kind: OperationKind, in scope: WorkflowCore.Node, abandonsAttempts: Bool
     ) async throws
     /// Returns the items that an earlier execution recorded for a `forEach`.
-    @concurrent func recordedItems(of name: String, in scope: WorkflowCore.Node) async throws -> FanOutItems?
+    @concurrent func recordedItems(of name: String, in scope: WorkflowCore.Node) async throws -> FanOutReplay?
     /// Completes the run and throws `RunClosed`, unless a message is queued.
     @concurrent func endIfQueuesAreEmpty(
         _ name: String, in scope: WorkflowCore.Node, output: [UInt8]
@@ -236,7 +238,7 @@ package struct ForkRequest: Sendable {
     /// Whether the first branch waits for a stop message. If so, the other branches start new work only while
     /// that branch is waiting.
     package var isStoppable = false
-    /// The identities to record for a new `forEach`.
+    /// The identities to record for a `forEach` that is new or whose items have changed.
     package var items: FanOutItems?
 }
 
@@ -254,6 +256,8 @@ package struct NextRequest: Sendable {
     package var within: Duration?
     /// Selects the messages to take. It applies only when waiting on a single queue.
     package var filter: MessageFilter?
+    /// How long the oldest message of a single queue may wait until there are `limit` messages.
+    package var window: Duration?
 }
 
 /// Selects the message that a wait takes. Other messages stay in their queue.

@@ -51,17 +51,18 @@ extension Workflow {
         _ name: String, limit: Int? = nil, failFast: Bool = false,
         _ branches: repeat Branch<Definition, each Value>
     ) async throws -> (repeat each Value) {
+        let group = BranchGroup(name, in: self, .all(failFast: failFast), limit: limit)
         var requests: [ForkRequest.Branch] = []
-        repeat requests.append(request(each branches, of: name))
-        var results = try await fork(name, .all(failFast: failFast), limit: limit, requests).makeIterator()
-        return (repeat try value(of: results.next(), as: (each Value).self, name))
+        repeat requests.append(group.request(each branches))
+        var results = try await group.run(requests).makeIterator()
+        return (repeat try group.value(of: results.next(), as: (each Value).self))
     }
 
     /// Runs the body concurrently for each item, and returns the results in the order of the items.
     /// - Parameters:
     ///   - name: A name that is unique within its scope.
-    ///   - items: The items, which must be the same on every replay, in any order. Other items stall the run.
-    ///     `Identifiable` items are compared by their IDs, and all others by their values.
+    ///   - items: The items. Compute them in a step or a turn: the run stalls if a replay cannot identify
+    ///     the item of a branch that has started.
     ///   - limit: The maximum number of concurrent branches, or `nil` for no limit.
     ///   - failFast: Whether to cancel the other branches as soon as one fails.
     ///   - body: The code of one branch.
@@ -71,37 +72,39 @@ extension Workflow {
         _ name: String, over items: [Item], limit: Int? = nil, failFast: Bool = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Item) async throws -> Value
     ) async throws -> [Value] {
-        guard let recorded = try await driver.recordedItems(of: name, in: scope) else {
-            let isRecordable = (1...BranchRecord.countMax).contains(items.count)
-            return try await fanOut(
-                name, over: items, recording: isRecordable ? ItemIdentity.record(items) : nil, limit: limit,
-                failFast: failFast, body)
-        }
-        guard let order = recorded.order(of: ItemIdentity.json(of: items, usesIDs: recorded.usesIDs)) else {
-            throw record(of: name).mismatch(
-                """
-                the items differ from those in the history; compute the items in a step or a turn, and \
-                keep their properties until the run ends
-                """)
-        }
-        return try await fanOut(name, over: items, order: order, limit: limit, failFast: failFast, body)
+        try await BranchGroup(name, in: self, .all(failFast: failFast), limit: limit).runByIdentity(
+            items, body)
     }
 
-    /// Runs one branch for each item. With the defaults, the items must have the same order on every replay.
-    /// - Parameter order: the index of each branch's item.
+    /// Runs one branch for each item. The items must have the same order on every replay.
     @discardableResult
     package mutating func fanOut<Item: Sendable, Value: Codable & Sendable>(
-        _ name: String, over items: [Item], order: [Int]? = nil, recording identities: FanOutItems? = nil,
-        limit: Int? = nil, failFast: Bool = false,
+        _ name: String, over items: [Item], limit: Int? = nil,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Item) async throws -> Value
     ) async throws -> [Value] {
-        let order = order ?? Array(items.indices)
-        let requests = order.enumerated().map { place, index in
-            request(Branch(String(place)) { branch in try await body(&branch, items[index]) }, of: name)
-        }
-        return try await fork(
-            name, .all(failFast: failFast), limit: limit, requests, items: identities, order: order
-        ).map { try value(of: $0, as: Value.self, name) }
+        try await BranchGroup(name, in: self, .all(failFast: false), limit: limit).runByPosition(items, body)
+    }
+
+    /// Runs the body for any number of items, one page at a time, and returns the number of items.
+    ///
+    /// Finished pages are removed from the history, and their steps are not compensated.
+    /// - Parameters:
+    ///   - name: A name that is unique within its scope.
+    ///   - first: The cursor of the first page.
+    ///   - limit: The maximum number of concurrent branches. At most 1,000 run at once.
+    ///   - failFast: Whether to cancel the other branches as soon as one fails.
+    ///   - pages: Loads the page at a cursor, with a step, a turn or a call.
+    ///   - body: The code of one branch.
+    /// - Throws: ``BranchesFailed`` if a page cannot be loaded or an item fails. No later page starts.
+    @discardableResult
+    public mutating func forEach<Item, Cursor>(
+        _ name: String, startingAt first: Cursor, limit: Int? = nil, failFast: Bool = false,
+        pages:
+            @escaping @Sendable (inout Workflow<Definition>, Cursor) async throws -> ItemPage<Item, Cursor>,
+        each body: @escaping @Sendable (inout Workflow<Definition>, Item) async throws -> Void
+    ) async throws -> Int {
+        try await PagedFanOut(limit: limit, failFast: failFast, load: pages, body: body).run(
+            name, from: first, in: &self)
     }
 
     /// Runs the body concurrently for each item, and waits for all of them.
@@ -139,54 +142,9 @@ extension Workflow {
     func race<Value>(
         _ name: String, _ branches: [Branch<Definition, Value>], isStoppable: Bool
     ) async throws -> Value {
-        let requests = branches.map { request($0, of: name) }
-        let results = try await fork(name, .first, limit: nil, requests, isStoppable: isStoppable)
+        let group = BranchGroup(name, in: self, .first)
+        let results = try await group.run(branches.map { group.request($0) }, isStoppable: isStoppable)
         let winner = results.first { if case .completed = $0 { true } else { false } }
-        return try value(of: winner, as: Value.self, name)
-    }
-
-    private func request<Value>(
-        _ branch: Branch<Definition, Value>, of fork: String
-    ) -> ForkRequest.Branch {
-        let (instance, driver) = (instance, driver)
-        let path = HistoryPath(path.components + [.name(fork), .name(branch.name)])
-        return ForkRequest.Branch(name: branch.name) { scope in
-            var workflow = Workflow(
-                instance: instance, driver: driver, scope: scope, branch: scope, path: path)
-            return try RecordedValue(encoding: try await branch.body(&workflow))
-        }
-    }
-
-    /// Runs the branches, and throws `BranchesFailed` unless enough succeed to satisfy the rule.
-    /// - Parameter order: the position of each branch's outcome in the result.
-    private func fork(
-        _ name: String, _ rule: Fork.Rule, limit: Int?, _ branches: [ForkRequest.Branch],
-        isStoppable: Bool = false, items: FanOutItems? = nil, order: [Int]? = nil
-    ) async throws -> [BranchResult] {
-        var results = try await driver.fork(
-            ForkRequest(
-                name: name, scope: scope, rule: rule, limit: limit, branches: branches,
-                isStoppable: isStoppable, items: items))
-        for (index, result) in zip(order ?? [], results) { results[index] = result }
-        let failures = zip(branches, results).compactMap { branch, result -> BranchesFailed.Branch? in
-            guard case .failed(let failure) = result else { return nil }
-            return .init(name: branch.name, type: failure.type, message: failure.message)
-        }
-        let isLost = rule == .first ? failures.count == branches.count : !failures.isEmpty
-        guard !isLost else {
-            let operation = HistoryPath(path.components + [.name(name)]).description
-            throw BranchesFailed(operation: operation, branches: failures)
-        }
-        return results
-    }
-
-    private func value<Value: Decodable & Sendable>(
-        of result: BranchResult?, as type: Value.Type, _ fork: String
-    ) throws -> Value {
-        guard case .completed(let value)? = result else {
-            // Unreachable: `fork` throws if a required branch did not complete.
-            preconditionFailure("a join or race succeeded without a branch result")
-        }
-        return try record(of: fork).value(of: value, as: type)
+        return try group.value(of: winner, as: Value.self)
     }
 }

@@ -27,7 +27,7 @@ extension Workflow {
                 throw error
             }
             place.scope = try await driver.nextIteration(
-                of: place.loop, after: place.iteration, scope: place.scope, state: [])
+                of: place.loop, after: place.iteration, scope: place.scope, state: [], keepsIterations: true)
             place.iteration += 1
         }
     }
@@ -36,6 +36,14 @@ extension Workflow {
     @discardableResult
     public mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
         _ name: String, state: LoopState,
+        _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
+    ) async throws -> Result {
+        try await loop(name, state: state, keepsIterations: true, body)
+    }
+
+    /// - Parameter keepsIterations: whether the history keeps the kind's `retainedIterations`, or none.
+    mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
+        _ name: String, state: LoopState, keepsIterations: Bool,
         _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
     ) async throws -> Result {
         var coding = EvolvingValue<LoopState>()
@@ -55,12 +63,13 @@ extension Workflow {
             case .done(let result):
                 try await driver.endLoop(
                     place.loop, iteration: place.iteration, scope: place.scope,
-                    result: try PayloadCoding.encode(result))
+                    result: try PayloadCoding.encode(result), keepsIterations: keepsIterations)
                 return result
             case .again:
                 place.state = try coding.encode(state)
                 place.scope = try await driver.nextIteration(
-                    of: place.loop, after: place.iteration, scope: place.scope, state: place.state)
+                    of: place.loop, after: place.iteration, scope: place.scope, state: place.state,
+                    keepsIterations: keepsIterations)
                 place.iteration += 1
             }
         }

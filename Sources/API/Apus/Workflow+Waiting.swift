@@ -93,6 +93,20 @@ extension Workflow {
         return try taken.enumerated().map { try Message($1, node: node, index: $0, record(of: name)) }
     }
 
+    /// Collects messages until there are `limit`, or until the oldest has been available for `window`.
+    ///
+    /// The result is never empty. The messages stay in their queue until the wait ends.
+    public mutating func batch<Body, Reply>(
+        _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
+        window: Duration
+    ) async throws -> [Message<Body, Reply>] {
+        let (node, taken) = try await driver.next(
+            NextRequest(
+                name: name, scope: scope, queues: [try queueName(queue)], limit: max(1, limit), window: window
+            ))
+        return try taken.enumerated().map { try Message($1, node: node, index: $0, record(of: name)) }
+    }
+
     func queueName<Body, Reply>(
         _ queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
     ) throws -> String {

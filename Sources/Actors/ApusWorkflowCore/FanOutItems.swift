@@ -11,37 +11,101 @@ package struct FanOutItems: Hashable, Sendable {
         var unordered: UInt64
     }
 
+    /// Describes where changed items are, compared with the recorded items.
+    enum Placement {
+        /// The members that have not changed distinguish the items, and each item is in its position.
+        case unchanged
+        /// A member that distinguishes the items has its recorded values in another order.
+        case reordered
+        case unknown
+    }
+
+    /// The hashes of an item's scalar values, by member path.
+    private typealias Row = [UInt64: UInt64]
+
     private static let membersMax: Int = 1_024
+    /// The path of the index that `enumerated()` adds, which identifies a position and not an item.
+    private static let offsetPath: UInt64 = XXH64.hash(Array(#""offset""#.utf8), seed: 0)
 
     /// Whether the JSON is that of the items' IDs instead of the whole items.
     package let usesIDs: Bool
     /// Hashes of the paths of the covered members; nil covers all members.
     private let members: Set<UInt64>?
     private let identities: [Identity]
+    /// A hash of each member's values in all items, by member path. It shows which members have changed.
+    private var columns: [UInt64: Identity] = [:]
 
-    /// - Parameter items: the compact JSON of each item.
-    package init(_ items: [[UInt8]], usesIDs: Bool) {
+    /// - Parameters:
+    ///   - values: the compact JSON of each item.
+    ///   - ids: the compact JSON of each item's ID, if the items have unique IDs.
+    package init(_ values: [[UInt8]], ids: [[UInt8]]? = nil) {
         var hasher = JSONHasher(covered: nil)
-        self.usesIDs = usesIDs
-        identities = items.map { hasher.identity(of: $0) }
+        usesIDs = ids != nil
+        identities = (ids ?? values).map { hasher.identity(of: $0) }
         members = hasher.seen.count <= Self.membersMax ? hasher.seen : nil
+        let all = Self.columns(of: values.lazy.map(Self.row))
+        for path in all.keys.sorted().prefix(Self.membersMax) { columns[path] = all[path] }
     }
+
+    var count: Int { identities.count }
 
     /// Returns the index in `items` of each branch's item, or nil if these are not the recorded items.
     package func order(of items: [[UInt8]]) -> [Int]? {
-        guard items.count == identities.count else { return nil }
+        let matches = matches(in: items)
+        return items.count == count && matches.count == count ? items.indices.compactMap { matches[$0] } : nil
+    }
+
+    /// Returns the index in `items` of each recorded item that is still present, by branch.
+    func matches(in items: [[UInt8]]) -> [Int: Int] {
         var hasher = JSONHasher(covered: members)
         let found: [Identity] = items.map { hasher.identity(of: $0) }
-        var order = [Int?](repeating: nil, count: items.count)
+        var order: [Int: Int] = [:]
         var unmatched = Array(items.indices)
         for hash in [\Identity.exact, \Identity.unordered] where !unmatched.isEmpty {
             var candidates = Dictionary(grouping: unmatched.sorted(by: >)) { found[$0][keyPath: hash] }
-            for branch in order.indices where order[branch] == nil {
+            for branch in identities.indices where order[branch] == nil {
                 order[branch] = candidates[identities[branch][keyPath: hash]]?.popLast()
             }
             unmatched = candidates.values.flatMap { $0 }
         }
-        return unmatched.isEmpty ? order.compactMap { $0 } : nil
+        return order
+    }
+
+    /// Compares the recorded items with the first of the current items, member by member.
+    func placement(of items: [[UInt8]], values: [[UInt8]]) -> Placement {
+        guard values.count >= count else { return .unknown }
+        let rows = values.prefix(count).map(Self.row)
+        var stablePaths: Set<UInt64> = []
+        for (path, column) in Self.columns(of: rows) where column.unordered == columns[path]?.unordered {
+            if column == columns[path] {
+                stablePaths.insert(path)
+            } else if Set(rows.map { $0[path] }).count == count {
+                return .reordered
+            }
+        }
+        if usesIDs, matches(in: items).contains(where: { $0.key != $0.value }) { return .reordered }
+        let stableRows = Set(rows.map { row in row.filter { stablePaths.contains($0.key) } })
+        return !stablePaths.isEmpty && stableRows.count >= Set(identities).count ? .unchanged : .unknown
+    }
+
+    private static func row(of json: [UInt8]) -> Row {
+        var hasher = JSONHasher(covered: nil, scalars: [:])
+        _ = hasher.identity(of: json)
+        hasher.scalars?[offsetPath] = nil
+        return hasher.scalars ?? [:]
+    }
+
+    private static func columns(of rows: some Sequence<Row>) -> [UInt64: Identity] {
+        var columns: [UInt64: Identity] = [:]
+        for (index, row) in rows.enumerated() {
+            for (path, hash) in row {
+                var column = columns[path] ?? Identity(exact: 0, unordered: 0)
+                column.exact &+= XXH64.hash(InputDigest(rawValue: hash).bytes, seed: UInt64(index))
+                column.unordered &+= hash
+                columns[path] = column
+            }
+        }
+        return columns
     }
 
     func write(to writer: inout ByteWriter) {
@@ -54,6 +118,10 @@ package struct FanOutItems: Hashable, Sendable {
         for identity in identities {
             writer.fixed(identity.exact)
             writer.fixed(identity.unordered)
+        }
+        writer.varint(columns.count)
+        for (path, column) in columns.sorted(by: { $0.key < $1.key }) {
+            for word in [path, column.exact, column.unordered] { writer.fixed(word) }
         }
     }
 
@@ -71,6 +139,10 @@ package struct FanOutItems: Hashable, Sendable {
             identities.append(Identity(exact: try reader.fixed(), unordered: try reader.fixed()))
         }
         self.identities = identities
+        for _ in 0..<(try reader.count("item members", limit: Self.membersMax)) {
+            let path: UInt64 = try reader.fixed()
+            columns[path] = Identity(exact: try reader.fixed(), unordered: try reader.fixed())
+        }
     }
 }
 
@@ -79,6 +151,8 @@ private struct JSONHasher {
     let covered: Set<UInt64>?
     /// Hashes of the paths of all members so far.
     var seen: Set<UInt64> = []
+    /// The sum of the hashes of the scalar values at each path; nil to skip collecting them.
+    var scalars: [UInt64: UInt64]?
 
     mutating func identity(of json: [UInt8]) -> FanOutItems.Identity {
         var rest = json[...]
@@ -89,6 +163,7 @@ private struct JSONHasher {
         let isObject = json.first == UInt8(ascii: "{")
         guard isObject || json.first == UInt8(ascii: "[") else {
             let hash = XXH64.hash(Self.scalar(&json))
+            scalars?[path, default: 0] &+= hash
             return .init(exact: hash, unordered: hash)
         }
         var (sum, count) = (FanOutItems.Identity(exact: 0, unordered: 0), UInt64(0))
@@ -124,30 +199,5 @@ private struct JSONHasher {
         }
         json = json.dropFirst(text.count)
         return Array(text)
-    }
-}
-
-extension WorkflowCore {
-    /// Names the entry with the items of a fork. No branch can have an empty name.
-    static let itemsComponent: PathComponent = .name("")
-
-    /// Returns the recorded items of a `forEach` that the code is about to visit.
-    package func recordedItems(of name: String, in scope: Node) -> FanOutItems? {
-        guard let fork = node(named: name, in: scope), !items[Int(fork.index)].visited,
-            let index = items[Int(fork.index)].children[Self.itemsComponent],
-            case .items(let recorded)? = items[Int(index)].entry?.operation
-        else { return nil }
-        return recorded
-    }
-
-    /// Records the items of a fork, without changing the time or the crash count that its branches inherit.
-    /// - Returns: the entry to store; nil if the fork has a history already.
-    package mutating func record(_ fanOut: FanOutItems, of fork: Node) -> HistoryEntry? {
-        guard items[Int(fork.index)].children.isEmpty else { return nil }
-        let entry = HistoryEntry(
-            sequence: nextSequence, path: HistoryPath(path(of: fork).components + [Self.itemsComponent]),
-            recordedAt: passedAt(in: branch(of: fork)), operation: .items(fanOut))
-        restore(entry)
-        return entry
     }
 }

@@ -58,7 +58,7 @@ struct GoldenTests {
         (.iteration(startedAt: 300, state: [0x5B, 0x5D]), [14, 0xAC, 2, 2, 0x5B, 0x5D]),
         (.version(300), [15, 0xAC, 2]),
         (
-            .items(FanOutItems([Array("[]".utf8)], usesIDs: true)),
+            .items(FanOutItems([Array("[]".utf8)], ids: [Array("[]".utf8)])),
             [16, 1, 1, 0, 1] + repeatElement(0, count: 16)
         ),
     ]
@@ -244,7 +244,7 @@ struct GoldenTests {
 
     @Test("The identity of a fan-out item never changes")
     func itemIdentity() {
-        let items = FanOutItems([Array(#"{"a":[1,"b"]}"#.utf8)], usesIDs: false)
+        let items = FanOutItems([Array(#"{"a":[1,"b"]}"#.utf8)])
         let entry = HistoryEntry(sequence: 2, path: Self.path, recordedAt: 5, operation: .items(items))
         let hashes: [UInt8] = [
             137, 35, 16, 83, 84, 188, 113, 82, 1, 16, 219, 64, 79, 168, 248, 175, 0, 121, 255, 73, 165, 45,

@@ -57,7 +57,7 @@ extension FuzzTarget {
                 BranchRecord(name: "b", outcome: .failed(failure)),
             ]), .race([BranchRecord(name: "a", outcome: .cancelled)]),
             .rollback(.completed(value: [1]), attempts: 2, failures: [attempt], startedAt: 5),
-            .items(FanOutItems([Array(#"{"a":[1]}"#.utf8)], usesIDs: false)),
+            .items(FanOutItems([Array(#"{"a":[1]}"#.utf8)])),
             .checkpoint, .attempt(nil), .attempt(failure), .iteration(startedAt: 9, state: [1]),
             .loop(iteration: .max, state: [], result: nil), .sleep(until: 0, done: true),
         ]

@@ -63,7 +63,7 @@ package struct QueuedMessage: Hashable, Sendable {
     }
 
     /// The time from which the message is available. The queue's retention period starts then.
-    var availableAt: UInt64 { max(enqueuedAt, visibleAt, revealedAt) }
+    package var availableAt: UInt64 { max(enqueuedAt, visibleAt, revealedAt) }
 
     /// Makes a delayed message available.
     /// - Parameter last: the place of the message that was due before it, which it must not overtake.

@@ -90,7 +90,8 @@ struct ForkRunner {
         default:
             guard asked.count <= BranchRecord.countMax else {
                 let path = run.state.core.history.path(of: node)
-                throw run.stall("\"\(path)\" has more than \(BranchRecord.countMax) branches")
+                throw run.stall(
+                    "\"\(path)\" has more than \(BranchRecord.countMax) branches; use a paged forEach")
             }
             let found = run.state.core.history.recordedBranches(of: node)
             guard Set(asked).isSuperset(of: found) else { throw diverge(from: found) }

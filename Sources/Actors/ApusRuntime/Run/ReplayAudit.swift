@@ -58,7 +58,7 @@ struct ReplayAudit {
     private func difference(_ first: Probe, _ second: Probe) -> String? {
         // Ignore the order of array elements, because equal sets can encode differently.
         func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {
-            one == other || FanOutItems([one], usesIDs: false).order(of: [other]) != nil
+            one == other || FanOutItems([one]).order(of: [other]) != nil
         }
         guard let before = try? first(), let after = try? second(),
             let index = before.indices.first(where: { !same(before[$0], after[$0]) })

@@ -127,11 +127,7 @@ struct RunContext: Sendable {
         try requireOpen(scope)
         if state.core.history.entryCount >= host.options.historyMax, state.core.history.unvisitedEntries == 0
         {
-            throw stall(
-                """
-                the history has reached the kind's limit of \(state.core.history.entryCount) operations \
-                (historyMax); use a loop
-                """)
+            try ScopeRunner(run: self).makeRoom(in: scope)
         }
         let place: (node: Node, recorded: HistoryOperation?)
         do { place = try state.core.history.visit(.name(name), kind: kind, in: scope) } catch {

@@ -31,6 +31,9 @@ struct RunMessages {
             if deadline != nil { deadline = recordedDeadline }
         }
         let selector = request.filter.map { MessageSelector($0, in: request.queues[0]) }
+        let batch = request.window.map {
+            BatchWindow($0, size: request.limit, in: request.queues[0], of: run.host)
+        }
         let stoppable = selector?.isStop == true ? run.forks.fork(stoppedBy: request.scope) : nil
         // Removing the messages from their queues and recording them is one commit (W31).
         let didTake = { (messages: [TakenMessage]) in
@@ -52,7 +55,7 @@ struct RunMessages {
         let isInOrder =
             run.catchUp.isAheadOfOtherEvents && (run.state.catchUp == nil || recorded == nil || !isOverdue)
         // A stop takes effect before all overdue events.
-        if isInOrder || stoppable != nil {
+        if isInOrder || stoppable != nil, !isCollecting(batch, at: run.now) {
             let messages = take(from: request.queues, upTo: request.limit, selector, at: run.now, for: node)
             try run.requireOpen(node)
             if !messages.isEmpty { return didTake(messages) }
@@ -63,9 +66,15 @@ struct RunMessages {
         }
         run.waits.add(
             .message(queues: request.queues, limit: request.limit), at: node, until: deadline,
-            RunWaits.Wait(call: call, due: timeOut, taken: didTake, selector: selector))
+            RunWaits.Wait(call: call, due: timeOut, taken: didTake, selector: selector, batch: batch))
         stoppable.map(run.stops.unblock)
         run.host.report(.waitBegan)
+    }
+
+    private func isCollecting(_ batch: BatchWindow?, at time: Timestamp) -> Bool {
+        guard let batch else { return false }
+        queues.reveal(in: batch.queue, at: time.rawValue)
+        return batch.dueTime(in: queues.mailbox) ?? .max > time.rawValue
     }
 
     /// - Parameter horizon: during a catch-up, messages that arrived after this time are not selected yet.
@@ -130,15 +139,19 @@ struct RunMessages {
             if let horizon, queues.mailbox.firstAvailability(in: names) ?? .max > horizon.rawValue {
                 continue
             }
+            if isCollecting(run.state.waits.batches[ticket], at: horizon ?? run.now) { continue }
             let messages = take(
                 from: names, upTo: limit, selector, at: horizon ?? run.now, horizon: horizon, for: node)
             if !messages.isEmpty { run.waits.end(ticket)?.taken?(messages) }
         }
     }
 
-    /// Returns the wait that will take a queue's next message; nil if there is none or it has a condition.
+    /// Returns the wait that will take a queue's next message; nil if there is none or it may leave the
+    /// message.
     func firstWait(on queue: String) -> RunCore.Ticket? {
-        waits.first { $0.queues.contains(queue) }.flatMap { $0.selector == nil ? $0.ticket : nil }
+        waits.first { $0.queues.contains(queue) }.flatMap {
+            $0.selector == nil && run.state.waits.batches[$0.ticket] == nil ? $0.ticket : nil
+        }
     }
 
     func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
@@ -150,14 +163,22 @@ struct RunMessages {
         }
     }
 
-    /// When the next delayed message of these queues becomes available.
-    func nextVisibility(for names: [String]) -> UInt64? { queues.mailbox.nextVisible(in: names) }
+    /// When the next delayed message of these queues becomes available, or a batch of their messages is due.
+    func nextVisibility(for names: [String]) -> UInt64? {
+        var next = queues.mailbox.nextVisible(in: names)
+        for batch in run.state.waits.batches.values where names.contains(batch.queue) {
+            if let due = batch.dueTime(in: queues.mailbox) { next = min(due, next ?? .max) }
+        }
+        return next
+    }
 
     /// The arrival time of the oldest ready message that any wait can take.
     var firstArrival: UInt64? {
         let mailbox = queues.mailbox
         return run.state.core.waits.flatMap { ticket, wait -> [UInt64] in
-            guard case .message(let names, _) = wait.goal else { return [] }
+            guard case .message(let names, _) = wait.goal, run.state.waits.batches[ticket] == nil else {
+                return []
+            }
             if let selector = run.waits.selector(of: ticket) {
                 return selector.firstArrival(in: mailbox).map { [$0] } ?? []
             }

@@ -12,12 +12,15 @@ struct RunWaits {
         var due: () -> Void
         var taken: (([TakenMessage]) -> Void)?
         var selector: MessageSelector?
+        var batch: BatchWindow?
         /// Called when the response to a call is committed.
         var answered: (([UInt8]) -> Void)?
     }
 
     struct State {
         fileprivate var open: [RunCore.Ticket: Wait] = [:]
+        /// The open waits that collect a batch.
+        fileprivate(set) var batches: [RunCore.Ticket: BatchWindow] = [:]
         /// How many more operations may return before their records are committed (W4).
         fileprivate var lead = 0
         private(set) var progressDeadline: UInt64 = 0
@@ -48,6 +51,7 @@ struct RunWaits {
     ) -> RunCore.Ticket {
         let ticket = run.state.core.wait(for: goal, at: node, until: deadline)
         run.state.waits.open[ticket] = wait
+        if let batch = wait.batch { run.state.waits.batches[ticket] = batch }
         return ticket
     }
 
@@ -55,12 +59,18 @@ struct RunWaits {
 
     /// Removes a wait; nil if it has ended already.
     func end(_ ticket: RunCore.Ticket) -> Wait? {
-        run.state.core.endWait(ticket) ? run.state.waits.open.removeValue(forKey: ticket) : nil
+        run.state.core.endWait(ticket) ? remove(ticket) : nil
+    }
+
+    private func remove(_ ticket: RunCore.Ticket) -> Wait? {
+        let wait = run.state.waits.open.removeValue(forKey: ticket)
+        if wait?.batch != nil { run.state.waits.batches[ticket] = nil }
+        return wait
     }
 
     /// Makes waits throw, because their code is closed.
     func abort(_ tickets: [RunCore.Ticket]) {
-        for ticket in tickets.sorted() { run.state.waits.open.removeValue(forKey: ticket)?.call.lose() }
+        for ticket in tickets.sorted() { remove(ticket)?.call.lose() }
     }
 
     func sleep(
@@ -104,7 +114,7 @@ struct RunWaits {
         guard let horizon = run.catchUp.horizon(at: time) else { return nil }
         run.messages.offer(availableAt: run.state.catchUp == nil ? nil : horizon)
         for ticket in run.state.core.dueWaits(at: horizon) where run.state.core.endWait(ticket) {
-            if let wait = run.state.waits.open.removeValue(forKey: ticket) {
+            if let wait = remove(ticket) {
                 wait.due()
             } else {
                 run.steps.proceed(ticket)

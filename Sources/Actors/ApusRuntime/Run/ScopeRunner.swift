@@ -36,7 +36,8 @@ struct ScopeRunner {
 
     /// Ends an iteration and enters the next one.
     func advance(
-        _ loop: Node, after iteration: UInt64, _ scope: Node, state: [UInt8], _ call: OpenOperation<Node>
+        _ loop: Node, after iteration: UInt64, _ scope: Node, state: [UInt8], keepsIterations: Bool,
+        _ call: OpenOperation<Node>
     ) throws {
         guard try leave(iteration, at: scope, of: loop) else {
             let next = run.state.core.history.reenter(iteration: iteration + 1, of: loop)
@@ -44,7 +45,7 @@ struct ScopeRunner {
             return call.resume(.success(next.scope))
         }
         stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
-        prune(loop, current: iteration + 1)
+        prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
         let next = run.state.core.history.enter(iteration: iteration + 1, of: loop)
         // The next record stores this progress. Force one if an empty loop has accumulated too much.
         guard run.host.commit.isLarge else { return call.resume(.success(next)) }
@@ -52,14 +53,15 @@ struct ScopeRunner {
     }
 
     func end(
-        _ loop: Node, after iteration: UInt64, _ scope: Node, result: [UInt8], _ call: OpenOperation<Void>
+        _ loop: Node, after iteration: UInt64, _ scope: Node, result: [UInt8], keepsIterations: Bool,
+        _ call: OpenOperation<Void>
     ) throws {
         guard try leave(iteration, at: scope, of: loop) else {
             run.pass(loop)
             return call.succeed()
         }
         let entry = run.entry(.loop(iteration: iteration, state: [], result: result), at: loop)
-        prune(loop, current: iteration + 1)
+        prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
         run.host.record([entry], then: call.succeed)
     }
 
@@ -81,13 +83,29 @@ struct ScopeRunner {
         return true
     }
 
-    private func prune(_ loop: Node, current: UInt64) {
-        let retained = UInt64(max(0, run.host.options.retainedIterations))
+    private func prune(_ loop: Node, current: UInt64, keepsIterations: Bool) {
+        let retained = keepsIterations ? UInt64(max(0, run.host.options.retainedIterations)) : 0
         guard current > retained else { return }
         let deletions = run.state.core.history.prune(loop, before: current - retained).map(
             TurnOperation.deleteEntry)
         run.host.addToCommit(deletions)
         run.compensations.removePruned()
+    }
+
+    /// Removes finished iterations from a full history, and stalls the run if that is not enough.
+    func makeRoom(in scope: Node) throws(RunClosed) {
+        guard !run.state.core.history.isReplayOnly(scope) else { return }
+        let capacity = run.host.options.historyMax
+        let removed = HistoryTrimmer.trim(&run.state.core.history, capacity: capacity)
+        run.host.addToCommit(removed.map(TurnOperation.deleteEntry))
+        run.compensations.removePruned()
+        guard run.state.core.history.entryCount >= capacity else { return try run.requireOpen(scope) }
+        let hasCompensations = run.state.core.history.lastRollback(under: .root) != nil
+        throw run.stall(
+            """
+            the history has reached the kind's limit of \(capacity) operations (historyMax); use a loop \
+            with small iterations or a paged forEach, or raise the limit
+            """ + (hasCompensations ? "; iterations with rollbacks are kept until a rollbackCheckpoint" : ""))
     }
 
     /// Adds an entry that is stored with the next record.

@@ -98,13 +98,21 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func nextIteration(
-        of loop: Node, after iteration: UInt64, scope: Node, state: [UInt8]
+        of loop: Node, after iteration: UInt64, scope: Node, state: [UInt8], keepsIterations: Bool
     ) async throws -> Node {
-        try await run.operation { try self.scopes.advance(loop, after: iteration, scope, state: state, $0) }
+        try await run.operation {
+            try self.scopes.advance(
+                loop, after: iteration, scope, state: state, keepsIterations: keepsIterations, $0)
+        }
     }
 
-    @concurrent func endLoop(_ loop: Node, iteration: UInt64, scope: Node, result: [UInt8]) async throws {
-        try await run.operation { try self.scopes.end(loop, after: iteration, scope, result: result, $0) }
+    @concurrent func endLoop(
+        _ loop: Node, iteration: UInt64, scope: Node, result: [UInt8], keepsIterations: Bool
+    ) async throws {
+        try await run.operation {
+            try self.scopes.end(
+                loop, after: iteration, scope, result: result, keepsIterations: keepsIterations, $0)
+        }
     }
 
     @concurrent func enterScope(_ name: String, in scope: Node) async throws -> Node {
@@ -159,7 +167,7 @@ final class WorkflowDriver: RunDriver {
         }
     }
 
-    @concurrent func recordedItems(of name: String, in scope: Node) async throws -> FanOutItems? {
+    @concurrent func recordedItems(of name: String, in scope: Node) async throws -> FanOutReplay? {
         try await run.immediately { self.run.state.core.history.recordedItems(of: name, in: scope) }
     }
 

@@ -1,0 +1,97 @@
+import ApusWorkflowCore
+
+/// Runs the branches of one join, race or `forEach`, and decodes their results.
+struct BranchGroup<Definition: DurableActor>: Sendable {
+    typealias Body<Item, Value> = @Sendable (inout Workflow<Definition>, Item) async throws -> Value
+
+    private let instance: TypedInstance<Definition>
+    private let record: RecordReader
+    private let rule: Fork.Rule
+    private let limit: Int?
+
+    init(_ name: String, in workflow: borrowing Workflow<Definition>, _ rule: Fork.Rule, limit: Int? = nil) {
+        instance = workflow.instance
+        record = workflow.record(of: name)
+        self.rule = rule
+        self.limit = limit
+    }
+
+    private var path: HistoryPath { HistoryPath(record.path.components + [.name(record.name)]) }
+
+    func request<Value>(_ branch: Branch<Definition, Value>) -> ForkRequest.Branch {
+        ForkRequest.Branch(name: branch.name) { scope in
+            var workflow = Workflow(
+                instance: instance, driver: record.driver, scope: scope, branch: scope,
+                path: HistoryPath(path.components + [.name(branch.name)]))
+            return try RecordedValue(encoding: try await branch.body(&workflow))
+        }
+    }
+
+    /// Runs the branches, and throws `BranchesFailed` unless enough succeed to satisfy the rule.
+    /// - Parameter order: the position of each branch's outcome in the result.
+    func run(
+        _ branches: [ForkRequest.Branch], isStoppable: Bool = false, items: FanOutItems? = nil,
+        order: [Int] = []
+    ) async throws -> [BranchResult] {
+        var results = try await record.driver.fork(
+            ForkRequest(
+                name: record.name, scope: record.scope, rule: rule, limit: limit, branches: branches,
+                isStoppable: isStoppable, items: items))
+        for (index, result) in zip(order, results) { results[index] = result }
+        let failures = zip(branches, results).compactMap { branch, result -> BranchesFailed.Branch? in
+            guard case .failed(let failure) = result else { return nil }
+            return .init(name: branch.name, type: failure.type, message: failure.message)
+        }
+        let isLost = rule == .first ? failures.count == branches.count : !failures.isEmpty
+        guard !isLost else { throw BranchesFailed(operation: path.description, branches: failures) }
+        return results
+    }
+
+    func value<Value: Decodable & Sendable>(of result: BranchResult?, as type: Value.Type) throws -> Value {
+        guard case .completed(let value)? = result else {
+            // Unreachable: `run` throws if a required branch did not complete.
+            preconditionFailure("a join or race succeeded without a branch result")
+        }
+        return try record.value(of: value, as: type)
+    }
+
+    /// Runs one branch for each item. In a replay, each item continues the branch that it started.
+    func runByIdentity<Item: Sendable, Value: Codable & Sendable>(
+        _ items: [Item], _ body: @escaping Body<Item, Value>
+    ) async throws -> [Value] {
+        guard let replay = try await record.driver.recordedItems(of: record.name, in: record.scope) else {
+            return try await runByPosition(items, recording: ItemIdentity.record(items), body)
+        }
+        let identities = ItemIdentity.json(of: items, usesIDs: replay.items.usesIDs)
+        if let order = replay.items.order(of: identities) {
+            return try await runByPosition(items, order: order, body)
+        }
+        let values = replay.items.usesIDs ? ItemIdentity.json(of: items, usesIDs: false) : identities
+        guard let order = replay.order(ofChanged: identities, values: values) else {
+            throw record.mismatch(
+                """
+                the items differ from those in the history, and a branch could continue with the wrong item; \
+                compute the items in a step or a turn
+                """)
+        }
+        return try await runByPosition(
+            items, order: order, recording: ItemIdentity.record(order.map { items[$0] }), body)
+    }
+
+    /// Runs one branch for each item.
+    /// - Parameters:
+    ///   - order: the index of each branch's item; nil for the order of `items`.
+    ///   - firstNumber: the name of the first branch.
+    func runByPosition<Item: Sendable, Value: Codable & Sendable>(
+        _ items: [Item], order: [Int]? = nil, recording identities: FanOutItems? = nil, firstNumber: Int = 0,
+        _ body: @escaping Body<Item, Value>
+    ) async throws -> [Value] {
+        let order = order ?? Array(items.indices)
+        let requests = order.enumerated().map { place, index in
+            request(Branch(String(firstNumber + place)) { branch in try await body(&branch, items[index]) })
+        }
+        return try await run(requests, items: identities, order: order).map {
+            try value(of: $0, as: Value.self)
+        }
+    }
+}

@@ -1,0 +1,53 @@
+import ApusWorkflowCore
+
+/// A paged `forEach`: a loop over pages that keeps no finished iteration in the history.
+struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: Codable & Sendable>: Sendable {
+    private struct Position: Codable, Sendable {
+        var cursor: Cursor
+        /// The number of items in earlier pages.
+        var count: Int
+    }
+
+    /// The number of items in one join, which bounds the history of a large page. Stored paths depend on it.
+    private static var sliceSize: Int { 1_000 }
+
+    let limit: Int?
+    let failFast: Bool
+    let load: BranchGroup<Definition>.Body<Cursor, ItemPage<Item, Cursor>>
+    let body: BranchGroup<Definition>.Body<Item, Void>
+
+    func run(_ name: String, from first: Cursor, in workflow: inout Workflow<Definition>) async throws -> Int
+    {
+        try await workflow.loop(name, state: Position(cursor: first, count: 0), keepsIterations: false) {
+            (loop, position) -> LoopStep<Int> in
+            let cursor = position.cursor
+            // The join records the page, so every replay has the same items in the same order.
+            let page = try await BranchGroup("page", in: loop, .all(failFast: false))
+                .runByPosition([cursor], load)[0]
+            if !page.items.isEmpty { try await process(page.items, firstNumber: position.count, in: &loop) }
+            position.count += page.items.count
+            // If `Cursor` is optional itself, Swift wraps a nil cursor instead of passing nil.
+            guard let next = page.next, try PayloadCoding.encode(next) != RecordedValue.nothing.bytes else {
+                return .done(position.count)
+            }
+            position.cursor = next
+            return .again
+        }
+    }
+
+    private func process(
+        _ items: [Item], firstNumber: Int, in workflow: inout Workflow<Definition>
+    ) async throws {
+        _ = try await workflow.loop("slices", state: 0, keepsIterations: false) {
+            (loop, start) -> LoopStep<NoOutput> in
+            let slice = Array(items.dropFirst(start).prefix(Self.sliceSize))
+            let group = BranchGroup("items", in: loop, .all(failFast: failFast), limit: limit)
+            _ = try await group.runByPosition(slice, firstNumber: firstNumber + start) { branch, item in
+                try await body(&branch, item)
+                return NoOutput()
+            }
+            start += slice.count
+            return start < items.count ? .again : .done
+        }
+    }
+}

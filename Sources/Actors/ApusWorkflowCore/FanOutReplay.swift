@@ -1,0 +1,71 @@
+/// The recorded progress of a `forEach`. It decides whether a replay can continue with changed items.
+package struct FanOutReplay: Sendable {
+    enum Progress: Sendable {
+        /// These branches may have had effects, and their code will execute again.
+        case started(Set<Int>)
+        /// No branch will execute again.
+        case finished(hasDistinctResults: Bool)
+    }
+
+    package let items: FanOutItems
+    let progress: Progress
+
+    /// Returns the index of each branch's item, or nil if a branch could continue with another item.
+    /// - Parameters:
+    ///   - identities: the JSON that identifies each current item.
+    ///   - values: the JSON of each whole item.
+    package func order(ofChanged identities: [[UInt8]], values: [[UInt8]]) -> [Int]? {
+        let positions = Array(identities.indices)
+        let placement = items.placement(of: identities, values: values)
+        switch progress {
+        case .finished(let hasDistinctResults):
+            return hasDistinctResults && placement == .reordered ? nil : positions
+        case .started(let branches):
+            if placement == .unchanged { return positions }
+            let matches = items.matches(in: identities).filter { branches.contains($0.key) }
+            guard matches.count == branches.count, branches.allSatisfy({ $0 < positions.count }) else {
+                return nil
+            }
+            // The other branches have had no effect, so they can take any of the remaining items.
+            var remaining = Set(positions).subtracting(matches.values).sorted().makeIterator()
+            return positions.compactMap { matches[$0] ?? remaining.next() }
+        }
+    }
+}
+
+extension WorkflowCore {
+    /// Names the entry with the items of a fork. No branch can have an empty name.
+    static let itemsComponent: PathComponent = .name("")
+
+    /// Returns the recorded items of a `forEach` that the code is about to visit.
+    package func recordedItems(of name: String, in scope: Node) -> FanOutReplay? {
+        guard let fork = node(named: name, in: scope), !items[Int(fork.index)].visited,
+            let index = items[Int(fork.index)].children[Self.itemsComponent],
+            case .items(let fanOut)? = items[Int(index)].entry?.operation
+        else { return nil }
+        if case .join(let branches)? = recorded(at: fork), lastRollback(under: fork) == nil {
+            let differ = branches.contains { $0.outcome != branches[0].outcome }
+            return FanOutReplay(items: fanOut, progress: .finished(hasDistinctResults: differ))
+        }
+        // A crash may have interrupted an attempt that has no entry yet.
+        let started =
+            crashes(at: scope) > 0 || recorded(at: fork) != nil
+            ? Set(0..<fanOut.count) : Set(recordedBranches(of: fork).compactMap { Int($0) })
+        return FanOutReplay(items: fanOut, progress: .started(started))
+    }
+
+    /// Records the items of a fork, without changing the time or the crash count that its branches inherit.
+    /// - Returns: the entry to store; nil if the fork began without recording its items.
+    package mutating func record(_ fanOut: FanOutItems, of fork: Node) -> HistoryEntry? {
+        if let index = items[Int(fork.index)].children[Self.itemsComponent] {
+            items[Int(index)].entry?.operation = .items(fanOut)
+            return items[Int(index)].entry
+        }
+        guard items[Int(fork.index)].children.isEmpty else { return nil }
+        let entry = HistoryEntry(
+            sequence: nextSequence, path: HistoryPath(path(of: fork).components + [Self.itemsComponent]),
+            recordedAt: passedAt(in: branch(of: fork)), operation: .items(fanOut))
+        restore(entry)
+        return entry
+    }
+}

@@ -1,0 +1,29 @@
+/// Makes room in a full history by removing finished loop iterations, which are kept only for inspection.
+package enum HistoryTrimmer {
+    /// The number of entries after which trimming stops, which bounds the size of its record.
+    private static let removalsMax: Int = 25_000
+
+    /// Removes the oldest iterations until the history is half full. A loop keeps its first iteration with a
+    /// pending compensation and all later ones, because a replay executes them.
+    /// - Returns: the sequence numbers of the entries to delete.
+    package static func trim(_ history: inout WorkflowCore, capacity: Int) -> [UInt64] {
+        var finished: [(sequence: UInt64, loop: WorkflowCore.Node, number: UInt64)] = []
+        for (index, item) in history.items.enumerated() {
+            guard case .loop(let current, _, _)? = item.entry?.operation, current > 0 else { continue }
+            let loop = history.node(Int32(index))
+            let firstNeeded = history.firstIterationToCompensate(of: loop) ?? current
+            for case (.iteration(let number), let child) in item.children where number < firstNeeded {
+                finished.append((history.first(under: child), loop, number))
+            }
+        }
+        // An iteration precedes the iterations of its inner loops, which can begin with the same entry.
+        func depth(_ loop: WorkflowCore.Node) -> Int { history.items[Int(loop.index)].depth }
+        finished.sort { ($0.sequence, depth($0.loop)) < ($1.sequence, depth($1.loop)) }
+        let target = max(capacity / 2, capacity - removalsMax)
+        var removed: [UInt64] = []
+        for (_, loop, number) in finished where history.entryCount > target && history.holds(loop) {
+            removed += history.prune(loop, before: number + 1)
+        }
+        return removed
+    }
+}
