@@ -148,7 +148,7 @@ struct ChangedWorkflowTests {
         let (abc, cab) = (["a", "b", "c"], ["c", "a", "b"])
         #expect(try await fanOut(abc, \.self, cab, \.self) == "abc cab")
         #expect(try await fanOut(["a", "b", "a"], \.self, ["b", "a", "a"], \.self) == "aba baa")
-        #expect(try await fanOut(abc, \.self, ["a", "b", "b"], \.self) == "a stalled")
+        #expect(try await fanOut(abc, \.self, ["c", "b", "b"], \.self) == "a stalled")
         #expect(try await fanOut(abc.map { ($0, 1) }, { $0.0 }, cab.map { ($0, 1) }, { $0.0 }) == "abc cab")
         #expect(
             try await fanOut(abc.map { Old(name: $0) }, \.name, cab.map { New(name: $0) }, \.name)
@@ -158,6 +158,42 @@ struct ChangedWorkflowTests {
         let (texts, pairs) = ([#"\"#, #"",]"#, #"",}"#], [[1, 2], [2, 1], [3, 3]])
         #expect(try await fanOut(texts, \.self, texts.reversed(), \.self).hasPrefix(texts.joined()))
         #expect(try await fanOut(pairs, { "\($0[0])" }, pairs.reversed(), { "\($0[0])" }) == "123 321")
+    }
+
+    @Test("A fan-out continues with changed items unless a started branch could get another item")
+    func changedItems() async throws {
+        struct Row: Identifiable { var name: String, id: UUID = UUID() }
+        func change<Item: Sendable>(
+            to names: String, _ make: ([String]) -> [Item], _ name: @escaping @Sendable (Item) -> String
+        ) async throws -> String {
+            try await fanOut(make(["a", "b", "c"]), name, make(names.map { "\($0)" }), name)
+        }
+        let stamped: ([String]) -> [(String, UUID)] = { $0.map { ($0, UUID()) } }
+        #expect(try await change(to: "abc", stamped) { $0.0 } == "abc abc")
+        #expect(try await change(to: "cab", stamped) { $0.0 } == "a stalled")
+        #expect(try await change(to: "bcd", { $0.map { ($0, true) } }, { $0.0 }) == "a stalled")
+        #expect(try await change(to: "abc", { $0.map { Row(name: $0) } }, \.name) == "abc abc")
+        #expect(try await change(to: "bcd", { Array($0.enumerated()) }, { $0.element }) == "a stalled")
+        #expect(try await change(to: "cab", { Array(zip(1...3, $0)) }, { $0.1 }) == "a stalled")
+        #expect(try await change(to: "xac", \.self, \.self) == "axc xac")
+    }
+
+    @Test("A fan-out over the state survives appended items, and any values after its end")
+    func itemsFromState() async throws {
+        let node = try await Node.running { workflow in
+            try await workflow.turn("fill") { $0.state.notes = ["a", "b"] }
+            let results: [String] = try await workflow.forEach("all", over: workflow.state.notes, limit: 1) {
+                branch, item in
+                try await branch.turn("add") { if item == "a" { $0.state.notes.append("c") } }
+                try await branch.sleep("pause", for: .hours(1))
+                return item
+            }
+            try await workflow.turn("replace") { $0.state.notes = ["x", "y", "z"] }
+            try await workflow.sleep("pause", for: .hours(1))
+            try await workflow.turn("end") { $0.state.notes = results }
+        }
+        try await node.advance(by: .hours(4))
+        #expect(try await node.settled().state.notes == ["a", "b", "c"])
     }
 
     @Test("A fan-out without recorded items, as in earlier releases, replays by position")

@@ -29,6 +29,13 @@ struct ReadmeTests {
         #expect(status == 0, "\(output)")
     }
 
+    @Test("The recipes are the code that RecipeTests runs")
+    func recipesAreTested() throws {
+        let file = Folder.repository.appending(path: "Tests/API/ApusTestingTests/Recipes.swift")
+        let tested = try String(contentsOf: file, encoding: .utf8).split(separator: "\n").map { String($0) }
+        #expect(try Page("docs/workflows/recipes.md").examples.filter { !$0.isEmpty } == tested)
+    }
+
     @Test("Every excerpt is part of the tutorial")
     func everyExcerptIsPartOfTheTutorial() throws {
         let compact = { (text: String) in text.filter { !$0.isWhitespace } }

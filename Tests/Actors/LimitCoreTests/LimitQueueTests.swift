@@ -83,22 +83,33 @@ private struct Model {
     var waiting: [Step] = []
     var holders: [Step] = []
     var grants: [(time: UInt64, costs: [UInt64])] = []
+    /// The groups with waiting steps, in round-robin order.
+    var rotation: [LimitDemand.Group] = []
+
+    private mutating func nextStep() -> Step? {
+        let present = waiting.map(\.demand.group)
+        rotation.removeAll { !present.contains($0) }
+        for group in present where !rotation.contains(group) { rotation.append(group) }
+        let ranks = rotation.map { $0.priority + ($0.isCompensation ? 100 : 0) }
+        let group = ranks.firstIndex { $0 == ranks.max() }.map { rotation[$0] }
+        return waiting.first { $0.demand.group == group }
+    }
 
     mutating func advance(at now: UInt64) -> [UInt64] {
         var (granted, rates) = ([UInt64](), declared.rates)
         if let rate = override.rate { rates[rate.periodMicros == rates[1].periodMicros ? 1 : 0] = rate }
         let isDeclared = (waiting + holders).contains { $0.demand.rule.concurrency != nil }
         let slots = override.concurrency ?? (isDeclared ? declared.concurrency : nil) ?? .max
-        while holders.count < slots,
-            let step = waiting.first(where: \.demand.group.isCompensation) ?? waiting.first
-        {
+        while let step = nextStep(), holders.count < slots {
             for (index, rate) in rates.enumerated() {
                 let used = grants.filter { $0.time + rate.periodMicros > now }.map { $0.costs[index] }
-                if used.reduce(step.demand.costs[index], +) > rate.count { return granted }
+                let reserved = holders.filter(\.demand.isReserving).map { $0.demand.costs[index] }
+                if (used + reserved).reduce(step.demand.costs[index], +) > rate.count { return granted }
             }
             waiting.removeAll { $0.number == step.number }
             holders.append(step)
-            grants.append((now, step.demand.costs))
+            rotation.removeAll { $0 == step.demand.group }
+            if !step.demand.isReserving { grants.append((now, step.demand.costs)) }
             granted.append(step.number)
         }
         return granted
@@ -291,14 +302,20 @@ private struct Model {
                 pick(0, 1) == 0 ? nil : pick(2, 4), (pick(4, 8), 10, pick(1, 3)),
                 (pick(9, 30), 40, pick(1, 4)))
             next.group.isCompensation = pick(0, 0, 0, 1) == 1
+            next.group.priority = Int64(pick(0, 1, 1, 1, 1, 2)) - 1
+            next.group.fairnessKey = "\(pick(0, 0, 1, 2))".exact
+            next.isReserving = number > 1 && pick(0, 0, 1) == 1
             var grants: [UInt64] = []
-            switch number == 1 ? 0 : random.next() % 12 {
-            case 0...2:
+            switch number == 1 ? 0 : random.next() % 15 {
+            case 0...2, 12:
                 model.declared = next.rule.falling(backTo: model.declared)
                 model.waiting.append((number, next))
                 grants = try limit.acquire(number, next)
             case 3...5:
-                guard let step = model.holders.popLast() ?? model.waiting.popLast() else { break }
+                guard let step = model.holders.popLast() ?? model.waiting.randomElement(using: &random) else {
+                    break
+                }
+                model.waiting.removeAll { $0.number == step.number }
                 grants = limit.release(step.number)
             case 6:
                 let rule =
@@ -311,11 +328,17 @@ private struct Model {
                 limit.queue.reset(at: limit.now)
             case 8:
                 guard let step = model.waiting.first else { break }
-                next.group.isCompensation = step.demand.group.isCompensation
+                if pick(0, 1) == 0 { next.group = step.demand.group }
                 if next != step.demand { model.declared = next.rule.falling(backTo: model.declared) }
                 model.waiting[0].demand = next
+                if next.group != step.demand.group { model.waiting.append(model.waiting.removeFirst()) }
                 limit.queue.redeclare(Harness.id(step.number), next, at: limit.now)
             case 9: try limit.reload()
+            case 13:
+                guard let index = model.holders.firstIndex(where: \.demand.isReserving) else { break }
+                model.holders[index].demand.isReserving = false
+                model.grants.append((limit.now, model.holders[index].demand.costs))
+                limit.queue.start(Harness.id(model.holders[index].number), at: limit.now)
             default: limit.now += pick(1, 3, 9) * 1_000_000
             }
             // An audit repeats the grants of holders.
@@ -367,7 +390,8 @@ private struct Model {
         var (limit, demand) = (Harness(), LimitDemand())
         for count: UInt64 in [8, 9] { demand.add(.init(count: count, periodMicros: 1_000), cost: count - 6) }
         let rule: [UInt8] = [0, 2, 8, 0xE8, 7, 9, 0xE8, 7]
-        let tail: [UInt8] = rule + [2, 3, 0]
+        (demand.group.priority, demand.group.fairnessKey) = (-2, "t".exact)
+        let tail: [UInt8] = rule + [2, 3, 0, 3, 1, 116, 0]
         let messages: [(LimitMessage, [UInt8])] = [
             (.demand(step: "a", demand), [1, 4, 1, 97]), (.redeclare(number: 9, demand), [1, 5, 9]),
         ]
@@ -379,6 +403,10 @@ private struct Model {
         try limit.acquire(4, demand)
         let header: [[UInt8]] = [[2], rule, [0, 0, 0, 1, 5, 0, 2, 1, 5, 0, 3, 0]]
         let holder: [UInt8] = [2, 1, 0, 1, 4, 7, 3, 106, 111, 98, 1, 1, 52, 3, 97, 115, 107, 1, 5] + tail
-        #expect(Set(limit.stored.values) == [Array(header.joined()), holder])
+        #expect(Set(limit.stored.values) == [Array(header.joined()), holder + [0]])
+        #expect(try LimitMessage.decode([1, 6, 9]) == .start(number: 9))
+        let head: [UInt8] = [2, 1, 7, 3, 106, 111, 98, 1, 1, 52, 1, 97, 1, 1, 98, 4, 1, 1, 97, 3, 1, 1, 99]
+        let claim = try ClaimRecord.decode(head + tail)
+        #expect(claim.keys == ["a", "b", "c"] && claim.encoded() == head + tail)
     }
 }

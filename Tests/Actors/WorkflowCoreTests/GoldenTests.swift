@@ -59,7 +59,7 @@ struct GoldenTests {
         (.version(300), [15, 0xAC, 2]),
         (
             .items(FanOutItems([Array("[]".utf8)], ids: [Array("[]".utf8)])),
-            [16, 1, 1, 0, 1] + repeatElement(0, count: 16)
+            [16, 1, 1, 0, 1] + repeatElement(0, count: 17)
         ),
     ]
     static let sent = SentMessage(target: "k/a", partition: 258, number: 300)
@@ -250,7 +250,8 @@ struct GoldenTests {
             137, 35, 16, 83, 84, 188, 113, 82, 1, 16, 219, 64, 79, 168, 248, 175, 0, 121, 255, 73, 165, 45,
             100, 54, 155,
         ]
-        #expect(Array(entry.encoded().suffix(25)) == hashes)
+        let columns: [UInt8] = [1]
+        #expect(Array(entry.encoded().suffix(50)) == hashes + columns)
     }
 
     @Test("Unknown versions and tags are rejected")

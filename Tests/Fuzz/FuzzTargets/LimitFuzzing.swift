@@ -39,7 +39,15 @@ extension FuzzTarget {
         for period: UInt64 in [1_000_000, 60_000_000] {
             demand.add(.init(count: 10, periodMicros: period), cost: 2)
         }
+        (demand.group.priority, demand.group.fairnessKey, demand.isReserving) = (-1, "acme".exact, true)
         return demand
+    }()
+
+    private static let claimOfSeveralLimits: ClaimRecord = {
+        var claim = ClaimRecord(.waiting, actor: .partition, address: limitUser, step: "ask", limit: "a")
+        claim.remaining = ["b", "c"].map { LimitRequest(key: $0, demand: limitDemand) }
+        _ = claim.advanceToNextLimit()
+        return claim
     }()
 
     private static let limitMessages: [[UInt8]] = [
@@ -47,6 +55,7 @@ extension FuzzTarget {
         LimitMessage.redeclare(number: 300, limitDemand).encoded(),
         LimitMessage.acquire(step: "ask", rule: limitRule, cost: 3).encoded(),
         LimitMessage.release(number: 300, pauseMicros: 1_000).encoded(),
+        LimitMessage.start(number: 300).encoded(), claimOfSeveralLimits.encoded(),
         LimitMessage.check(number: 300).encoded(),
         ClaimRecord(.ready, actor: .partition, address: limitUser, step: "ask", limit: "api", number: 4)
             .encoded(),

@@ -10,6 +10,8 @@ struct Approvals: Feature {
         case approveOther(Int)
         /// The job of the actor that replies.
         case reply
+        /// A job that collects the approvals which no job has taken.
+        case collect
     }
 
     private static let replier = "replier"
@@ -30,7 +32,7 @@ struct Approvals: Feature {
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let id = dice.id()
-        return dice.pick([.start(id), .start(id), .approve, .approve, .stop, .approveOther(id)])
+        return dice.pick([.start(id), .start(id), .approve, .approve, .stop, .approveOther(id), .collect])
     }
 
     /// Lets the last job end. Earlier jobs were stopped when the next one started.
@@ -47,6 +49,10 @@ struct Approvals: Feature {
             guard let last, try await actor.enqueue("stops", "\(last)") else { return }
             if !approved.contains(last) { stopped.insert(last) }
         case .approveOther(let id): try await actor.enqueue("approvals", "\(id)")
+        case .collect:
+            try await perform(.stop, on: actor)
+            if try await actor.enqueue("jobs", Call(Self.self, operation).json) { last = last ?? 0 }
+            try await actor.enqueue("approvals", "0")
         case .reply: break
         }
     }
@@ -71,6 +77,19 @@ struct Approvals: Feature {
     static func run(
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws -> Int {
+        if case .collect = operation {
+            let count: Int = try await workflow.race(
+                "collect",
+                Branch("batch") {
+                    try await $0.batch("take", from: \.approvals, upTo: 2, window: .seconds(7)).count
+                },
+                Branch("timeout") { branch in
+                    try await branch.sleep("wait", for: .minutes(1))
+                    return 0
+                })
+            try await workflow.turn("note") { $0.append(count, to: "batches") }
+            return count
+        }
         guard case .start(let id) = operation else {
             guard let question = try await workflow.next("question", from: \.questions, within: .hours(1))
             else { return 0 }

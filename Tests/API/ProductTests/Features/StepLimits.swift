@@ -10,6 +10,8 @@ struct StepLimits: Feature {
     enum Operation: Codable {
         /// A job of three branches, which share two slots.
         case job(Int)
+        /// A job that processes two pages with two limits for each step.
+        case pagedJob(Int)
         case service(MockServices.Mode)
         case override(concurrency: Int)
         case reset
@@ -27,7 +29,7 @@ struct StepLimits: Feature {
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         dice.pick([
-            .job(dice.id()), .job(dice.id()), .job(dice.id()), .service(dice.pick([.normal, .hanging])),
+            .job(dice.id()), .job(dice.id()), .pagedJob(dice.id()), .service(dice.pick([.normal, .hanging])),
             .override(concurrency: dice.pick([0, 1, 3])), .reset,
         ])
     }
@@ -43,7 +45,7 @@ struct StepLimits: Feature {
         let key = Self.limitKey(of: actor.key)
         let response: Response
         switch operation {
-        case .job:
+        case .job, .pagedJob:
             try await actor.enqueue("jobs", Call(Self.self, operation).json)
             return
         case .service(let mode): return actor.deployment.services.set(mode, for: key)
@@ -59,9 +61,9 @@ struct StepLimits: Feature {
     func check(_ actor: TestActor) async throws {
         guard isUsed else { return }
         let key = Self.limitKey(of: actor.key)
-        let limit = try await actor.world.get("/limits").body["limits"]?.array?.first {
-            $0["key"]?.string == key
-        }
+        let limits = try await actor.world.get("/limits").body["limits"]?.array ?? []
+        let limit = limits.first { $0["key"]?.string == key }
+        let outerSlots = limits.first { $0["key"]?.string == "\(key)/outer" }?["used"]?.integer ?? 0
         let running = Self.runningAttempts(of: actor)
         let (used, waiting) = (limit?["used"]?.integer ?? 0, limit?["waiting"]?.integer ?? 0)
         let detail = "\(running) attempts run; \(limit ?? .null); \(actor.runSummary)"
@@ -69,6 +71,7 @@ struct StepLimits: Feature {
         try verify(
             waiting == 0 || used >= limit?["concurrency"]?.integer ?? .max, "no step waits for a free slot",
             detail)
+        try verify(outerSlots <= used + waiting, "a step releases all of its limits", detail)
         let isQueued = actor.description?["limits"] != nil
         try verify(isQueued == (waiting > 0), "a limit and its runs agree on who waits", detail)
         if actor.status == "waiting", actor.runSummary.contains("a slot of limit") {
@@ -83,9 +86,27 @@ struct StepLimits: Feature {
     func handle(_ event: ActorEvent, _ actor: TestActor) {}
     func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {}
 
+    private static func runPaged(
+        _ id: Int, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
+    ) async throws -> Int {
+        let key = limitKey(of: workflow.key.parts[0])
+        try await workflow.forEach("paged", startingAt: 0) { _, start in
+            ItemPage(Array(start..<start + 3), next: start == 0 ? 3 : nil)
+        } each: { branch, index in
+            let limit = StepLimit.concurrency(key, 2).and(.concurrency("\(key)/outer", 3))
+                .priority(-index).fairness(key: "\(index % 2)")
+            _ = try await branch.step("call", limit: limit, timeout: nil) {
+                try await services.call(key, 10 * id + index)
+            }
+        }
+        try await workflow.turn("note") { $0.append(id, to: name) }
+        return id
+    }
+
     static func run(
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws -> Int {
+        if case .pagedJob(let id) = operation { return try await runPaged(id, &workflow, services) }
         guard case .job(let id) = operation else { return 0 }
         let key = limitKey(of: workflow.key.parts[0])
         _ = try await workflow.forEach("limited", over: [0, 1, 2]) { branch, index in

@@ -31,9 +31,11 @@ import WorkflowTrials
 
     private let service = SlowService()
 
-    private var oneCall: LabActor.Script {
+    private var oneCall: LabActor.Script { call(limit: .concurrency("api", 1)) }
+
+    private func call(limit: StepLimit) -> LabActor.Script {
         { [service] workflow, _ in
-            try await workflow.step("call", limit: .concurrency("api", 1), timeout: nil) {
+            try await workflow.step("call", limit: limit, timeout: nil) {
                 try await service.call()
             }
         }
@@ -65,10 +67,14 @@ import WorkflowTrials
     }
 
     /// With `.limit`, the limit loses the slot requests. With `.steps`, the runs lose their grants.
-    @Test("Waiting runs request their slots again", arguments: Side.allCases, [false, true])
-    func waitingRunsRequestTheirSlotsAgain(side: Side, areAwake: Bool) async throws {
+    @Test(
+        "Waiting runs request their slots again", arguments: Side.allCases,
+        [(false, false), (true, false), (false, true)])
+    func waitingRunsRequestTheirSlotsAgain(side: Side, variant: (Bool, Bool)) async throws {
+        let (areAwake, hasTwoLimits) = variant
         service.finish()
-        try await live(oneCall) { node in
+        let twoLimits = call(limit: .concurrency("api", 1).and(.concurrency("api/outer", 3)))
+        try await live(hasTwoLimits ? twoLimits : oneCall) { node in
             let placement = try Placement(node)
             try await node.override(#"{"concurrency":0}"#)
             var earlier = try await settledStore(node)

@@ -1,0 +1,73 @@
+import Apus
+import ApusClient
+import ApusTesting
+import Synchronization
+import Testing
+
+/// Collects the effects of steps in order.
+final class EffectList<Effect: Sendable>: Sendable {
+    private let effects: Mutex<[Effect]> = Mutex([])
+
+    var all: [Effect] { effects.withLock { $0 } }
+    func add(_ effect: Effect) { effects.withLock { $0.append(effect) } }
+}
+
+@Suite("The manual's recipes")
+struct RecipeTests {
+    private struct Program: Registry {
+        let indexer: DocumentIndexer
+        let booking: SeatBooking
+        let account: AccountSync
+
+        init() { self.init(EffectList()) }
+        init(_ effects: EffectList<String>) {
+            indexer = DocumentIndexer { effects.add($0) }
+            booking = SeatBooking { effects.add($0) }
+            account = AccountSync { effects.add($0) }
+        }
+    }
+
+    private let effects: EffectList<String> = EffectList()
+
+    @Test("Debouncing acts after a pause, and once a minute during a burst")
+    func debouncing() async throws {
+        let node = try await TestNode(Program(effects))
+        for edit in 1...17 {
+            try await node.client.indexer("a").send("\(edit)", to: \.edits)
+            try await node.advance(by: .seconds(4))
+            if edit == 7 { node.crash() }
+        }
+        #expect(effects.all == ["15"])
+        try await node.advance(by: .seconds(1))
+        #expect(effects.all == ["15", "17"])
+    }
+
+    @Test("A run ends with its work or at its deadline", arguments: ["paid", "failing", "late"])
+    func deadline(outcome: String) async throws {
+        let node = try await TestNode(Program(effects))
+        let booking = node.client.booking("a")
+        if outcome == "failing" { node.fail(step: "confirm", with: Unretryable("sold out")) }
+        try await booking.create()
+        try await node.advance(by: .minutes(14))
+        node.crash()
+        if outcome != "late" { try await booking.send(1, to: \.payments) }
+        try await node.advance(by: .seconds(outcome == "late" ? 60 : 1))
+        #expect(try await booking.snapshot().run?.status == (outcome == "paid" ? "completed" : "failed"))
+        #expect(effects.all == ["reserve", outcome == "paid" ? "confirm" : "release"])
+    }
+
+    @Test("Requests during a job cause one further job, and a failure does not end the loop")
+    func oneJobForEachKey() async throws {
+        let node = try await TestNode(Program(effects))
+        node.fail(step: "synchronize", with: Unretryable("offline"))
+        try await node.client.account("a").send(true, to: \.requests)
+        try await node.settle()
+        node.delay(step: "synchronize", by: .seconds(10))
+        for key in ["a", "a", "a", "b"] {
+            try await node.client.account(key).send(true, to: \.requests)
+            try await node.advance(by: .seconds(1))
+        }
+        try await node.advance(by: .minutes(1))
+        #expect(effects.all == ["a", "b", "a"])
+    }
+}

@@ -1,0 +1,67 @@
+import Apus
+
+struct DocumentIndexer: DurableActor {
+    struct Queues: Declarations { let edits = Queue<String>() }
+    let index: @Sendable (String) async throws -> Void
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.loop("bursts") { burst in
+            let first = try await burst.next("first", from: \.edits).body
+            let start = burst.now
+            let text: String = try await burst.loop("quiet", state: first) { loop, latest in
+                let wait: Duration = min(.seconds(5), .minutes(1) - loop.now.since(start))
+                guard wait > .zero, let edit = try await loop.next("edit", from: \.edits, within: wait) else {
+                    return .done(latest)
+                }
+                latest = edit.body
+                return .again
+            }
+            try await burst.step("index") { try await index(text) }
+        }
+    }
+}
+
+struct SeatBooking: DurableActor {
+    struct Queues: Declarations { let payments = Queue<Int>() }
+    let seats: @Sendable (String) async throws -> Void
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let failure: String? = try await workflow.race(
+            "deadline",
+            Branch("work") { branch in
+                do { try await book(&branch) } catch { return "\(error)" }
+                return nil
+            },
+            Branch("timer") { branch in
+                try await branch.sleep("wait", for: .minutes(15))
+                return "the booking took more than 15 minutes"
+            })
+        if let failure { throw Unretryable(failure) }
+    }
+
+    func book(_ workflow: inout Workflow<Self>) async throws {
+        try await workflow.step("reserve") {
+            try await seats("reserve")
+        } rollback: {
+            try await seats("release")
+        }
+        _ = try await workflow.next("payment", from: \.payments)
+        try await workflow.step("confirm") { try await seats("confirm") }
+    }
+}
+
+struct AccountSync: DurableActor {
+    struct Queues: Declarations { let requests = Queue<Bool>() }
+    let synchronize: @Sendable (String) async throws -> Void
+
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        let account = workflow.key.parts[0]
+        try await workflow.loop("jobs") { job in
+            _ = try await job.batch("requests", from: \.requests, upTo: 1_000)
+            // A failed job does not end the loop.
+            _ = try await job.attempt("job") { work in
+                try await work.step("synchronize") { try await synchronize(account) }
+            }
+        }
+    }
+}
