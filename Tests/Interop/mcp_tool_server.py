@@ -13,7 +13,7 @@ import threading
 from typing import Annotated, Any
 
 import uvicorn
-from mcp.server.mcpserver import Context, MCPServer
+from mcp.server.mcpserver import Context, Image, MCPServer
 from mcp.server.mcpserver.exceptions import ToolError
 from mcp_types import ToolAnnotations
 from pydantic import Field
@@ -38,6 +38,12 @@ def refund(cents: int) -> int:
     if cents > 100:
         raise ToolError("the amount is too large")
     return cents
+
+
+@server.tool(annotations=ToolAnnotations(read_only_hint=True))
+def chart() -> Image:
+    """Draw a chart."""
+    return Image(data=b"GIF89a", format="gif")
 
 
 mcp_app = server.streamable_http_app()

@@ -1,7 +1,8 @@
 """Runs a tool loop against the scripted model server with the official OpenAI and Anthropic clients.
 
-usage: model_clients.py URL
+usage: model_clients.py URL BODIES
 
+BODIES is a JSON array with a request for each protocol, whose prompt and tool result contain five files.
 The server must require the API key "key". The program exits with an error if a client disagrees with it.
 """
 
@@ -12,6 +13,7 @@ from typing import Any
 
 import anthropic
 import openai
+from pydantic import TypeAdapter
 
 PROMPT = {"role": "user", "content": "What is the weather in Paris?"}
 SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}, "required": ["city"]}
@@ -93,7 +95,25 @@ def check_anthropic(url: str) -> None:
     assert answer.type == "text" and answer.text == "The result is: sunny", second
 
 
+def check_files(bodies: list[Any]) -> None:
+    """Validate the parts that carry files against the clients' types."""
+    completions, responses, messages = bodies[0]["messages"], bodies[1]["input"], bodies[2]["messages"]
+    cases: list[tuple[Any, list[Any]]] = [
+        (openai.types.chat.ChatCompletionContentPartParam, completions[0]["content"]),
+        (openai.types.chat.ChatCompletionContentPartParam, completions[3]["content"][1:]),
+        (openai.types.responses.ResponseInputContentParam, [item["content"][0] for item in responses[:5]]),
+        (openai.types.responses.ResponseFunctionCallOutputItemParam, responses[-1]["output"]),
+        (anthropic.types.ContentBlockParam, messages[0]["content"]),
+        (anthropic.types.ContentBlockParam, messages[2]["content"][0]["content"]),
+    ]
+    for kind, parts in cases:
+        adapter: TypeAdapter[Any] = TypeAdapter(kind)
+        for part, text in zip(parts, ["image/jpeg", "JVBERi0=", "é", "cannot read", "omitted"], strict=True):
+            assert adapter.validate_python(part) == part and text in str(part), part
+
+
 if __name__ == "__main__":
+    check_files(json.loads(sys.argv[2]))
     check_openai(sys.argv[1])
     check_responses(sys.argv[1])
     check_anthropic(sys.argv[1])

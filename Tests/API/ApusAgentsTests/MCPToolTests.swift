@@ -11,7 +11,8 @@ struct MCPToolTests {
         let client = MCPClient("http://127.0.0.1:\(try await server.readLine())/mcp")
         let weather = ScriptedModel.Reply.call("a_weather_get", ["city": "Rome"])
         let model = ScriptedModel(
-            weather + .call("b_refund", ["cents": 500]), weather + .call("a_refund", ["cents": 5]))
+            weather + .call("a_chart") + .call("b_refund", ["cents": 500]),
+            weather + .call("a_refund", ["cents": 5]))
         let node = try await TestNode(model: model) {
             $0.extraTools = [
                 .mcp("a", client, needsApproval: .when { !$0.isReadOnly }),
@@ -19,10 +20,11 @@ struct MCPToolTests {
             ]
         }
         let exchange = try await node.ask("Go")
-        let offered = model.requests.first?.tools.suffix(3).map(\.name)
-        #expect(offered == ["a_weather_get", "a_refund", "b_refund"])
+        let offered = model.requests.first?.tools.suffix(4).map(\.name)
+        #expect(offered == ["a_weather_get", "a_refund", "a_chart", "b_refund"])
         let results = try #require(model.requests.last?.messages.last?.toolResults)
-        #expect(results.map(\.isError) == [false, true])
+        #expect(results.map(\.isError) == [false, false, true])
+        #expect(model.requests.last?.fileContents.values.first == Array("GIF89a".utf8))
         #expect(results.last?.content.contains("too large") == true)
         // The second refund waits for approval.
         let outputs = exchange.toolUses.suffix(2).map(\.output)

@@ -175,6 +175,21 @@ struct AnthropicDecoderTests {
         #expect(try message([call], stop: "future").finishReason == .other)
     }
 
+    @Test("A paused response is sent back with its container, and compaction tokens are counted")
+    func pausedResponseKeepsItsContainer() throws {
+        let end =
+            #"{"type":"message_delta","delta":{"stop_reason":"pause_turn","container":{"id":"c"}},"#
+            + #""usage":{"output_tokens":2,"iterations":[{"output_tokens":5},{"output_tokens":2}]}}"#
+        let response = try decode(block(0, #"{"type":"server_tool_use"}"#) + [end], with: AnthropicDecoder())
+            .response
+        #expect(response.isPaused == true && response.usage.outputTokens == 7)
+        let writer = AnthropicRequest(model: "m", defaultOutputTokensMax: 1)
+        let body = writer.body(of: ModelRequest(messages: [response.message]))
+        #expect(body["messages"] == [["role": "assistant", "content": [["type": "server_tool_use"]]]])
+        #expect(body["container"] == "c")
+        #expect(writer.body(of: ModelRequest(messages: [response.message, .user("a")]))["container"] == nil)
+    }
+
     @Test("Stop reasons are mapped, including future ones")
     func stopReasons() throws {
         let reasons = ["end_turn", "refusal", "model_context_window_exceeded", "future"]

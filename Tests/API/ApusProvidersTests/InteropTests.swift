@@ -1,3 +1,4 @@
+import ApusBase
 import ApusProviders
 import Foundation
 import PythonPrograms
@@ -8,10 +9,23 @@ import Testing
 
 @Suite("Third-party interoperability", .timeLimit(.minutes(10)))
 struct InteropTests {
-    @Test("The official OpenAI and Anthropic clients accept the scripted server")
+    @Test("The official OpenAI and Anthropic clients accept the scripted server and the forms of files")
     func officialClients() async throws {
+        let contents: [[UInt8]] = [[0xFF, 0xD8, 0xFF], Array("%PDF-".utf8), [0xFF, 0xFE, 0xE9, 0], [0]]
+        let files = (0...4).map {
+            Blob(id: "\($0)", kind: "k", key: ["a"], size: 1, name: nil, contentType: "image/png")
+        }
+        var result = ToolResult(callID: "1", content: "")
+        result.files = files
+        var request = ModelRequest(messages: [.user("", files: files), .assistant("a"), .tool([result])])
+        request.fileContents = Dictionary(uniqueKeysWithValues: zip(files.map(\.id), contents))
+        let bodies = RawJSON.array([
+            OpenAIRequest(model: "m", outputLimitName: "max_tokens").body(of: request),
+            ResponsesRequest(model: "m").body(of: request),
+            AnthropicRequest(model: "m", defaultOutputTokensMax: 1).body(of: request),
+        ])
         try await withScriptedServer(comparesBytes: false) { server in
-            try await PythonProgram("model_clients.py", server.url).finish()
+            try await PythonProgram("model_clients.py", server.url, bodies.description).finish()
             #expect(server.requestCount == 10)
         }
     }
@@ -27,10 +41,12 @@ struct InteropTests {
                 environment: ProcessInfo.processInfo.environment),
         ] {
             let tools = try await client.listTools()
-            try #require(tools.map(\.name) == ["weather.get", "refund"])
-            #expect(tools.map(\.isReadOnly) == [true, false])
+            try #require(tools.map(\.name) == ["weather.get", "refund", "chart"])
+            #expect(tools.map(\.isReadOnly) == [true, false, true])
             #expect(
-                MCPTool.definitions(of: tools, prefix: "a_").map(\.name) == ["a_weather_get", "a_refund"])
+                MCPTool.definitions(of: tools, prefix: "a_").map(\.name) == [
+                    "a_weather_get", "a_refund", "a_chart",
+                ])
             for city in ["Rome", " Zürich\n"] {
                 let weather = try await client.call(tools[0], arguments: ["city": .string(city)])
                 #expect(weather.text == "sunny in \(city)")

@@ -53,7 +53,7 @@ struct OpenAIDialect: ModelDialect {
         return conversation
     }
 
-    private static func text(of content: RawJSON) -> String? {
+    static func text(of content: RawJSON) -> String? {
         content.string ?? content.elements?.compactMap { $0["text"]?.string }.joined()
     }
 

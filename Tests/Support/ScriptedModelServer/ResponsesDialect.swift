@@ -36,7 +36,7 @@ struct ResponsesDialect: ModelDialect {
             switch item["type"]?.string ?? "message" {
             case "message" where item["role"] == "user":
                 try require(unanswered.isEmpty, "tool calls lack their results: \(unanswered)")
-                conversation.prompts.append(item["content"]?.string ?? "")
+                conversation.prompts.append(item["content"].flatMap(OpenAIDialect.text) ?? "")
                 (conversation.results, hasReasoning) = ([], false)
             case "message": break
             case "reasoning":
@@ -47,7 +47,7 @@ struct ResponsesDialect: ModelDialect {
                 unanswered.insert(id)
             case "function_call_output":
                 try require(unanswered.remove(id) != nil, "no tool call has the ID \(id)")
-                conversation.results.append(item["output"]?.string ?? "")
+                conversation.results.append(item["output"].flatMap(OpenAIDialect.text) ?? "")
             default: throw Rejection(message: "invalid item: \(item)")
             }
         }
