@@ -28,13 +28,13 @@ public struct UnreadMessages<Definition: DurableActor>: Sendable {
 package protocol UnreadMessageHook {
     /// Runs `onUnreadMessages`, and returns the numbers of the messages that it took.
     func offer(
-        _ messages: [QueuedMessage], status: RunStatus, now: Timestamp
+        _ messages: [QueuedMessage], status: StoredRunStatus, now: Timestamp
     ) throws -> (taken: Set<UInt64>, effects: TurnEffects)
 }
 
 extension TypedInstance: UnreadMessageHook {
     package func offer(
-        _ messages: [QueuedMessage], status: RunStatus, now: Timestamp
+        _ messages: [QueuedMessage], status: StoredRunStatus, now: Timestamp
     ) throws -> (taken: Set<UInt64>, effects: TurnEffects) {
         var unread = UnreadMessages<Definition>(isRunCompleted: status == .completed, messages: messages)
         let effects = try turn(now: now) { try definition.onUnreadMessages(&$0, &unread) }.effects

@@ -56,8 +56,8 @@ extension ActorReference {
                 guard run.hasFailed else { return json["output"] ?? .null }
                 let message = run.failure?.message ?? "the run was cancelled"
                 throw RunFailure(
-                    .run, type: run.failure?.type ?? run.status, message: message,
-                    wasCancelled: run.status == "cancelled")
+                    .run, type: run.failure?.type ?? run.status.rawValue, message: message,
+                    wasCancelled: run.status == .cancelled)
             }
         } catch let error as ClientError { throw error.unwrapped }
         throw ClientError.closed

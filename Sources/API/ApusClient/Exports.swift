@@ -10,6 +10,7 @@
 @_exported import struct ApusProtocol.MessageOptions
 @_exported import struct ApusProtocol.Payload
 @_exported import struct ApusProtocol.RequestFrame
+@_exported import struct ApusProtocol.RunStatus
 @_exported import enum ApusProtocol.SearchTime
 @_exported import struct ApusProtocol.Steering
 @_exported import struct ApusProtocol.SteeringOutcome

@@ -66,7 +66,9 @@ extension KindReference {
             try page.confirm(search)
             for actor in page.actors {
                 let address = try actor.address
-                guard statuses.isEmpty || statuses.contains(actor.run?.status ?? "") else { continue }
+                guard statuses.isEmpty || statuses.contains(actor.run?.status.rawValue ?? "") else {
+                    continue
+                }
                 do throws(ClientError) {
                     let outcome = try await connection.steer(
                         address, steering.limited(to: search.filter, run: actor.run?.id))

@@ -72,7 +72,7 @@ extension RunDocument {
     fileprivate init(_ run: RunRecord, _ parking: Parking?, next: UInt64?) {
         self.init()
         let (facts, diagnosis) = (RunFacts(run, parking: parking), run.diagnosis)
-        status = parking?.statusName ?? run.status.name
+        status = RunStatus(rawValue: parking?.statusName ?? run.status.name)
         (since, startedAt) = ((parking?.since ?? run.since).instant, run.startedAt.instant)
         reason = parking?.reason ?? (run.status.isSuspended ? run.detail.nonEmpty : nil)
         waitingFor = reason == nil ? run.detail.nonEmpty : nil

@@ -200,7 +200,7 @@ struct RecoveryTests {
 
     @Test("W81: the status filter accepts every status that a description can report")
     func statuses() {
-        let stored = RunStatus.allCases.filter { $0 != .destroyed }.map(\.name)
+        let stored = StoredRunStatus.allCases.filter { $0 != .destroyed }.map(\.name)
         #expect(ActorFilter.statusNames == stored + ["quarantined", "parked"])
     }
 }

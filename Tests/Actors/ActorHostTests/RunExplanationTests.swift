@@ -26,8 +26,8 @@ struct RunExplanationTests {
             (.paused, "prices", "The run has been paused since A and continues when you resume it: prices"),
             (.rollingBack, "", "The run failed and has been rolling back since A."),
             (.cancelled, "", "The run was cancelled at A."),
-        ] as [(RunStatus, String, String)])
-    func eachStatusHasExplanation(status: RunStatus, detail: String, expected: String) {
+        ] as [(StoredRunStatus, String, String)])
+    func eachStatusHasExplanation(status: StoredRunStatus, detail: String, expected: String) {
         #expect(text(RunRecord(status: status, since: 1_000_000, detail: detail, startedAt: 0)) == expected)
     }
 

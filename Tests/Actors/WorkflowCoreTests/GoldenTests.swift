@@ -318,8 +318,8 @@ struct GoldenTests {
             }
             #expect(throws: WireError.self) { try RunRecord.decode(bytes + [0]) }
         }
-        #expect(RunStatus.allCases.map(\.rawValue) == Array(1...12))
-        #expect(RunStatus.allCases.filter(\.hasEnded) == [.completed, .failed, .cancelled, .destroyed])
+        #expect(StoredRunStatus.allCases.map(\.rawValue) == Array(1...12))
+        #expect(StoredRunStatus.allCases.filter(\.hasEnded) == [.completed, .failed, .cancelled, .destroyed])
     }
 
     @Test("W11: idempotency keys are deterministic, and keys and seeds differ for different inputs")

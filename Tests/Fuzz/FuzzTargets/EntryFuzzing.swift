@@ -71,7 +71,7 @@ extension FuzzTarget {
     }()
 
     private static let runs =
-        RunStatus.allCases.map {
+        StoredRunStatus.allCases.map {
             RunRecord(
                 status: $0, since: 9, detail: "a message", failure: failure, crashWakes: 2, startedAt: 8)
         } + [

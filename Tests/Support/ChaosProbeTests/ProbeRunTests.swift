@@ -87,7 +87,7 @@ struct ProbeRunTests {
         #expect("\(victim)" == "counter/load-1/0")
         let document: ActorDocument = try connection.decode(from: await connection.actor(victim))
         #expect(document.state == .object(["count": .integer(7)]))
-        #expect(document.run?.status == "quarantined")
+        #expect(document.run?.status == .quarantined)
         let other = try await connection.send(.POST, "/actors/counter/other/0/actions/increment", [0x31])
         #expect(String(decoding: other, as: UTF8.self).contains("10"))
         try await node.stop()

@@ -28,8 +28,8 @@ extension CommandCondition {
         let (test, status) = (compiled.filter(for: actor.address.kind.name), entry.run.status)
         if test?.matches(entry) == true { return nil }
         // A step that keeps failing alternates between these two statuses.
-        if status == RunStatus.running.name, entry.run.error != nil {
-            entry.run.status = RunStatus.retrying.name
+        if status == StoredRunStatus.running.name, entry.run.error != nil {
+            entry.run.status = StoredRunStatus.retrying.name
             if test?.matches(entry) == true { return nil }
         }
         let hasOtherStatus = test?.includes(status: status) == false

@@ -13,7 +13,7 @@ struct ActorRun {
     // MARK: Status
 
     var record: RunRecord { run.state.core.record }
-    var status: RunStatus { run.state.core.record.status }
+    var status: StoredRunStatus { run.state.core.record.status }
     var history: WorkflowCore { run.state.core.history }
     /// The history that a deploy would find now, including the running attempts.
     var entriesIfInterrupted: [HistoryEntry] { run.state.core.entriesIfInterrupted(at: run.now) }

@@ -18,7 +18,7 @@ final class ChildProbe: Sendable {
         switch result {
         case .success(.document(let document)):
             let status = document["run"]?["status"]?.string
-            note(child, hasEnded: RunStatus.allCases.contains { $0.hasEnded && $0.name == status })
+            note(child, hasEnded: StoredRunStatus.allCases.contains { $0.hasEnded && $0.name == status })
         case .failure(let error):
             note(child, hasEnded: wasCreated && error.is(.actorNotFound))
         case .success: note(child, hasEnded: false)

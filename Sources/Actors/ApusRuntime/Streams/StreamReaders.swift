@@ -196,7 +196,7 @@ extension StreamOffset {
 
 extension StreamEnd {
     /// The end of the streams of a run that has ended. Readers do not learn the run's error.
-    init(_ status: RunStatus) {
+    init(_ status: StoredRunStatus) {
         self = status == .completed ? .finished : status == .failed ? .failed("the run failed") : .cancelled
     }
 }

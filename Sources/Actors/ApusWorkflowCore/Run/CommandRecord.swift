@@ -63,7 +63,7 @@ extension RunRecord {
 
     /// Returns a copy with a new status. The audit entries are preserved.
     package func turned(
-        to status: RunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil
+        to status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil
     ) -> RunRecord {
         var next = self
         (next.status, next.since, next.detail, next.failure) = (status, since, detail, failure)

@@ -27,7 +27,7 @@ struct RunActivity {
         }
     }
 
-    private(set) var status = RunStatus.running
+    private(set) var status = StoredRunStatus.running
     private(set) var detail = ""
     private(set) var since: UInt64
     private(set) var diagnosis = RunDiagnosis()
@@ -63,7 +63,7 @@ struct RunActivity {
         return attempts.map { .attempt($0.value) } + ordered.map { .wait($0.value, steps[$0.key]) }
     }
 
-    private static func status(of activeBranch: ActiveBranch) -> RunStatus {
+    private static func status(of activeBranch: ActiveBranch) -> StoredRunStatus {
         guard case .wait(let wait, _) = activeBranch else { return .running }
         return wait.goal == .sleep ? .sleeping : wait.goal == .retry ? .retrying : .waiting
     }

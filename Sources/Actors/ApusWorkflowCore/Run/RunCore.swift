@@ -273,7 +273,7 @@ extension RunCore {
     }
 
     /// Ends the run permanently (W6).
-    package mutating func end(_ status: RunStatus, _ failure: FailureRecord?, at time: Timestamp) {
+    package mutating func end(_ status: StoredRunStatus, _ failure: FailureRecord?, at time: Timestamp) {
         turn(to: status, at: time, failure: failure)
         if status == .failed, let failure { record.diagnosis = RunDiagnosis(of: failure, in: history) }
         isClosed = true
@@ -362,7 +362,7 @@ extension RunCore {
     }
 
     private mutating func turn(
-        to status: RunStatus, at time: Timestamp, detail: String = "", failure: FailureRecord? = nil
+        to status: StoredRunStatus, at time: Timestamp, detail: String = "", failure: FailureRecord? = nil
     ) {
         record = record.turned(to: status, since: time.rawValue, detail: detail, failure: failure)
         isChanged = true

@@ -5,7 +5,7 @@ import ApusBase
 /// The search index finds the terms to delete by deriving these facts from the stored run again. If you
 /// change the derivation, raise the version of the index.
 package struct RunFacts: Hashable, Sendable {
-    /// The name of a `RunStatus`, or `parked` or `quarantined`.
+    /// The name of a `StoredRunStatus`, or `parked` or `quarantined`.
     package var status: String
     /// When the run entered this status, in microseconds since 1970.
     package var since: UInt64

@@ -4,7 +4,7 @@ import ApusBase
 package struct RunLineage: Hashable, Sendable {
     /// A summary of the run before the last restart.
     package struct Previous: Hashable, Sendable {
-        package var status: RunStatus
+        package var status: StoredRunStatus
         /// Microseconds since 1970.
         package var startedAt: UInt64
         package var endedAt: UInt64
@@ -108,7 +108,7 @@ package struct RunLineage: Hashable, Sendable {
         lineage.rewinds = try readRewinds(&reader)
         lineage.previous = try reader.optional { reader throws(WireError) in
             let raw = try reader.byte()
-            guard let status = RunStatus(rawValue: raw) else {
+            guard let status = StoredRunStatus(rawValue: raw) else {
                 throw .unknown(what: "run status", value: UInt64(raw))
             }
             return Previous(

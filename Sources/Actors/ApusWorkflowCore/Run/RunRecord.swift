@@ -1,7 +1,7 @@
 import ApusBase
 
 /// The status of a run (W80).
-package enum RunStatus: UInt8, Sendable, CaseIterable {
+package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
     case pending = 1, running, sleeping, waiting, retrying, rollingBack, paused, stalled, completed, failed,
         cancelled
     /// The actor was destroyed. Stored only in a tombstone, which retains its deduplication entries (A13).
@@ -29,7 +29,7 @@ package struct RunRecord: Hashable, Sendable {
     package static let version: UInt8 = 11
     package static let outputBytesMax = 256 << 10
 
-    package var status: RunStatus
+    package var status: StoredRunStatus
     /// When the run entered this status, in microseconds since 1970.
     package var since: UInt64
     /// A human-readable description of the current wait, or of the reason for a stall.
@@ -67,7 +67,7 @@ package struct RunRecord: Hashable, Sendable {
     package var diagnosis = RunDiagnosis()
 
     package init(
-        status: RunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
+        status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil,
         crashWakes: UInt64 = 0,
         startedAt: UInt64, parking: Parking? = nil, strikes: [Strike] = [],
         steering: [CommandRecord] = []
@@ -147,7 +147,7 @@ package struct RunRecord: Hashable, Sendable {
             throw .version(what: "run record", found: UInt64(version), newest: UInt64(Self.version))
         }
         let raw = try reader.byte()
-        guard let status = RunStatus(rawValue: raw) else {
+        guard let status = StoredRunStatus(rawValue: raw) else {
             throw .unknown(what: "run status", value: UInt64(raw))
         }
         let since = try reader.varint()

@@ -23,7 +23,7 @@ package struct ActorDocument: WireDocument {
 }
 
 package struct RunDocument: WireDocument {
-    package var status: String = ""
+    package var status: RunStatus = .pending
     package var since: Instant = .zero
     package var startedAt: Instant = .zero
     /// Distinguishes the run from earlier and later runs at the same address.
@@ -51,8 +51,8 @@ package struct RunDocument: WireDocument {
     package var strikes: [StrikeDocument]?
     package init() {}
 
-    package var hasEnded: Bool { ["completed", "failed", "cancelled"].contains(status) }
-    package var hasFailed: Bool { status == "failed" || status == "cancelled" }
+    package var hasEnded: Bool { [.completed, .failed, .cancelled].contains(status) }
+    package var hasFailed: Bool { status == .failed || status == .cancelled }
 }
 
 package struct CommandDocument: WireDocument {

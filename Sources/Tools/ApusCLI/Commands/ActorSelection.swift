@@ -49,11 +49,11 @@ struct ActorSelection: ParsableArguments {
         if let address = try only {
             let run = try node.decode(ActorDocument.self, from: await node.perform(.describe, on: address))
                 .run
-            return [Target(address: address, run: run?.id, status: run?.status)]
+            return [Target(address: address, run: run?.id, status: run?.status.rawValue)]
         }
         var targets: [Target] = []
         try await forEach(at: node, usual: usual) {
-            targets.append(Target(address: $0, run: $1?.id, status: $1?.status))
+            targets.append(Target(address: $0, run: $1?.id, status: $1?.status.rawValue))
         }
         return targets
     }

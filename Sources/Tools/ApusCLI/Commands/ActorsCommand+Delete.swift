@@ -119,7 +119,7 @@ private struct ActorDeletion: Sendable {
     private func check(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
         let actor: ActorDocument = try node.decode(from: await node.perform(.describe, on: target.address))
         if actor.kept == true, !includesKept { return .kept }
-        let (status, listed) = (actor.run?.status ?? "unknown", target.status ?? "unknown")
+        let (status, listed) = (actor.run?.status.rawValue ?? "unknown", target.status ?? "unknown")
         let isSame =
             actor.run?.id == target.run && ActorFilter.statuses(equivalentTo: [listed]).contains(status)
         return isSame ? .deleted(status: status) : .changed

@@ -27,7 +27,7 @@ package enum ActorText {
     package static func show(_ actor: ActorDocument, now: Instant, _ style: Style) -> [String] {
         var lines = [style(.bold, name(actor))]
         if let run = actor.run {
-            let since = style.status(run.status) + " for \(Phrases.duration(now - run.since))"
+            let since = style.status(run.status.rawValue) + " for \(Phrases.duration(now - run.since))"
             lines.append(line("run", since, style))
             lines += (RunText.reasons(run, [], now) + RunText.steering(run)).map { line($0, $1, style) }
         }
@@ -74,7 +74,7 @@ package enum ActorText {
             let detail = failure.map(RunText.phrase) ?? run?.reason ?? run?.waitingFor ?? ""
             table.add([
                 .init(name(actor)),
-                .init(run?.status ?? "", run.flatMap { Style.colour(ofStatus: $0.status) }),
+                .init(run?.status.rawValue ?? "", run.flatMap { Style.colour(ofStatus: $0.status.rawValue) }),
                 .init(run.map { Phrases.duration(now - $0.since) } ?? ""),
                 .init(Phrases.cut(Phrases.oneLine(detail), 40)),
                 .init(Phrases.brief(actor.state, 40), .faint),

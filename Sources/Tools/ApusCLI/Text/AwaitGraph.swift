@@ -10,7 +10,7 @@ struct AwaitGraph {
 
     mutating func add(_ actor: ActorAddress, _ run: RunDocument?) {
         // A run that also executes a step or sleeps can still continue without the awaited run.
-        let others = run?.status == "waiting" ? run?.awaits ?? [] : []
+        let others = run?.status == .waiting ? run?.awaits ?? [] : []
         awaited[actor] = others.compactMap { ActorAddress(path: $0) }
     }
 

@@ -41,7 +41,7 @@ package struct RunChanges: Sendable {
     }
 
     private static func line(_ run: RunDocument, _ text: RunText, _ now: Instant, _ style: Style) -> String {
-        var line = style(.faint, Phrases.clock(run.since)) + "  run " + style.status(run.status)
+        var line = style(.faint, Phrases.clock(run.since)) + "  run " + style.status(run.status.rawValue)
         if let (label, what) = RunText.waiting(run, text.history.entries, now) {
             line += ", \(label) \(what)"
         }

@@ -13,7 +13,7 @@ package struct RunText: Sendable {
     package func lines(now: Instant, _ style: Style) -> [String] {
         guard let run = actor.run else { return [ActorText.name(actor) + "  has no run"] }
         var lines = [
-            style(.bold, ActorText.name(actor)) + "  " + style.status(run.status)
+            style(.bold, ActorText.name(actor)) + "  " + style.status(run.status.rawValue)
                 + " for \(Phrases.duration(now - run.since))"
         ]
         for (label, text) in facts(run, now) {
@@ -45,14 +45,14 @@ package struct RunText: Sendable {
             // Earlier releases provide no explanation.
             return (waiting(run, entries, now).map { [$0] } ?? []) + problems(run)
         }
-        let isOver = run.hasEnded && run.status != "failed"
+        let isOver = run.hasEnded && run.status != .failed
         return (isOver ? [] : [("details", Phrases.oneLine(explanation))]) + problems(run, isExplained: true)
     }
 
     private static func problems(_ run: RunDocument, isExplained: Bool = false) -> [(String, String)] {
         var problems: [(String, String)] = []
         if let reason = run.reason, !isExplained {
-            problems.append((run.status == "stalled" ? "stalled by" : "reason", Phrases.oneLine(reason)))
+            problems.append((run.status == .stalled ? "stalled by" : "reason", Phrases.oneLine(reason)))
         }
         for strike in run.strikes ?? [] where strike.reason != run.reason {
             problems.append(("fault", "\(Phrases.time(strike.at)): \(Phrases.oneLine(strike.reason))"))
@@ -74,8 +74,8 @@ package struct RunText: Sendable {
         _ run: RunDocument, _ entries: [EntryDocument], _ now: Instant
     ) -> (String, String)? {
         guard let what = run.waitingFor, !run.hasEnded else { return nil }
-        if run.status == "running" { return ("executing", what) }
-        let entry = entries.last { $0.status == run.status && $0.path.isEmpty == false }
+        if run.status == .running { return ("executing", what) }
+        let entry = entries.last { $0.status == run.status.rawValue && $0.path.isEmpty == false }
         let time = entry.flatMap { $0.until ?? $0.retryAt ?? $0.deadline }
         let suffix = time.map { ", until \(Phrases.time($0)) (\(Phrases.until($0, now)))" } ?? ""
         return ("waiting for", what + suffix)

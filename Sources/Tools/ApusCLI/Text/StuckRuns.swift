@@ -24,14 +24,14 @@ package struct StuckRuns {
     package init(now: Instant) { self.now = now }
 
     private static func operationKey(_ kind: ActorKind, _ run: RunDocument) -> OperationKey {
-        OperationKey(kind: kind, waitingFor: run.step ?? run.waitingFor ?? run.status)
+        OperationKey(kind: kind, waitingFor: run.step ?? run.waitingFor ?? run.status.rawValue)
     }
 
     /// Adds an unfinished run.
     package mutating func add(_ actor: ActorAddress, _ run: RunDocument?) {
         awaits.add(actor, run)
         // Sleeping and paused runs are idle on purpose.
-        guard let run, !["sleeping", "paused"].contains(run.status) else { return }
+        guard let run, ![.sleeping, .paused].contains(run.status) else { return }
         runs.append((actor, run))
         ages[Self.operationKey(actor.kind, run), default: []].append(now - run.since)
     }
@@ -44,9 +44,9 @@ package struct StuckRuns {
         let deadlocked = awaits.deadlocked
         return runs.filter { actor, run in
             if deadlocked.contains(actor) { return true }
-            if ["stalled", "quarantined", "parked"].contains(run.status) { return true }
+            if [.stalled, .quarantined, .parked].contains(run.status) { return true }
             let usual = medians[Self.operationKey(actor.kind, run)] ?? 0
-            if run.status == "waiting", run.error == nil {
+            if run.status == .waiting, run.error == nil {
                 return now - run.since > max(Self.waitThresholdMin, usual)
             }
             // Cap the threshold, because an outage blocks all runs at the same step and raises the median.
@@ -62,7 +62,8 @@ package struct StuckRuns {
         for (actor, run) in found {
             let reason = awaits.explanation(of: actor, among: deadlocked) ?? run.explanation ?? ""
             table.add([
-                .init(actor.description), .init(run.status, Style.colour(ofStatus: run.status)),
+                .init(actor.description),
+                .init(run.status.rawValue, Style.colour(ofStatus: run.status.rawValue)),
                 .init(Phrases.duration(now - run.since)), .init(Phrases.oneLine(reason)),
             ])
         }

@@ -14,7 +14,7 @@ private struct Sample {
     var id: ActorID
     var partition: Int
     var created: UInt64
-    var status = RunStatus.running
+    var status = StoredRunStatus.running
     var since: UInt64 = 0
     var step = ""
     var error: String?

@@ -73,7 +73,7 @@ extension RunFacts {
     /// - Returns: nil for a tombstone, and for a record that cannot be decoded.
     init?(stored: [UInt8]?, createdAt: UInt64) {
         guard let stored else {
-            self.init(status: RunStatus.pending.name, since: createdAt)
+            self.init(status: StoredRunStatus.pending.name, since: createdAt)
             return
         }
         guard let record = try? RunRecord.decode(stored), record.status != .destroyed else { return nil }

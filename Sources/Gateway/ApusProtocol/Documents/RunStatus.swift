@@ -1,7 +1,5 @@
-import ApusProtocol
-
 /// The status of a run. A newer node can report other values than the ones declared here.
-public struct RunStatus: RawRepresentable, Hashable, Sendable {
+public struct RunStatus: RawRepresentable, Codable, Hashable, Sendable {
     /// The name of the status in the protocol and in filters.
     public let rawValue: String
 
