@@ -139,20 +139,12 @@ package struct TokensDocument: Hashable, Sendable, Codable {
 /// The request bodies of the `POST` routes under `/cluster`.
 package enum ClusterRequest {
     /// `POST /cluster/init`, which returns a `ClusterDocument`.
-    package struct Initialize: Hashable, Sendable, Codable {
+    package struct Initialize: WireDocument {
         package var partitions: Int?
         package var replicationFactor: Int?
         package var inSyncMin: Int?
         package var voters: Int?
-
-        package init(
-            partitions: Int? = nil, replicationFactor: Int? = nil, inSyncMin: Int? = nil, voters: Int? = nil
-        ) {
-            self.partitions = partitions
-            self.replicationFactor = replicationFactor
-            self.inSyncMin = inSyncMin
-            self.voters = voters
-        }
+        package init() {}
     }
 
     /// `POST /cluster/settings`. An absent member keeps its value.
@@ -179,14 +171,10 @@ package enum ClusterRequest {
     }
 
     /// `POST /cluster/tokens`, which returns a `TokensDocument.Token`.
-    package struct CreateToken: Hashable, Sendable, Codable {
+    package struct CreateToken: WireDocument {
         package var validSeconds: Int?
         package var uses: Int?
-
-        package init(validSeconds: Int? = nil, uses: Int? = nil) {
-            self.validSeconds = validSeconds
-            self.uses = uses
-        }
+        package init() {}
     }
 
     /// The request and response of `POST /cluster/admit`, as base64 data.

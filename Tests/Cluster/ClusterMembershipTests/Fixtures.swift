@@ -182,7 +182,7 @@ struct BootstrappedCluster {
 
     func token(uses: Int = 1, seconds: Int = 3600) async throws -> JoinToken {
         let body = try ClusterAdministrator.json(
-            ClusterRequest.CreateToken(validSeconds: seconds, uses: uses))
+            ClusterRequest.CreateToken { ($0.validSeconds, $0.uses) = (seconds, uses) })
         let document: TokensDocument.Token = try ClusterAdministrator.read(
             try await founder.perform(.createToken, body))
         return try JoinToken(text: document.token ?? "")

@@ -58,20 +58,18 @@ extension ActorsCommand {
         static let configuration = CommandConfiguration(
             abstract: "Exempt actors from retention and from `apus actors delete`.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
-        func run() async throws { try await target.steer(.keep, common) }
+        func run() async throws { try await target.steer(.keep) }
     }
 
     struct Unkeep: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "End the exemption that `apus actors keep` has set.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
-        func run() async throws { try await target.steer(.unkeep, common) }
+        func run() async throws { try await target.steer(.unkeep) }
     }
 }
 

@@ -83,9 +83,7 @@ struct ActorsCommand: AsyncParsableCommand {
             let address = try target.address
             try await common.perform { node in
                 let bytes = try await node.actor(address)
-                let actor = try node.decode(ActorDocument.self, from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                Console.print(ActorText.show(actor, now: .now, .automatic))
+                try common.printResponse(bytes, from: node) { ActorText.show($0, now: .now, .automatic) }
             }
         }
     }
@@ -94,14 +92,13 @@ struct ActorsCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Stop running an actor's code until you release it.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         @Option(help: "The reason, which is shown to callers and operators.")
         var reason = ""
 
         func run() async throws {
-            try await target.steer(.park(reason: reason), common)
+            try await target.steer(.park(reason: reason))
         }
     }
 
@@ -109,11 +106,10 @@ struct ActorsCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Allow a parked or quarantined actor to run again.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         func run() async throws {
-            try await target.steer(.release, common)
+            try await target.steer(.release)
         }
     }
 }

@@ -33,7 +33,7 @@ extension ClusterCommand {
         func run() async throws {
             try await common.perform { connection in
                 let request = ClusterRequest.Drain(node: node, undo: undo ? true : nil)
-                try await common.done("/cluster/drain", request, connection)
+                try await common.post("/cluster/drain", request, connection)
                 if !undo, !noWait { try await wait(connection) }
             }
         }
@@ -96,7 +96,7 @@ extension ClusterCommand {
                 let deadline = ContinuousClock.now + .seconds(timeout)
                 for attempt in 0... {
                     do {
-                        return try await common.done(
+                        return try await common.post(
                             "/cluster/leave", ClusterRequest.Leave(node: node), connection)
                     } catch {
                         guard .now < deadline, try await isBeingReplaced(connection) else { throw error }

@@ -52,7 +52,7 @@ extension ClusterCommand {
                 let own = try await Self.fetchCluster(node, within: wait)
                 if own.member, once {
                     Console.printError("apus: the node is already a cluster member; nothing was changed")
-                    return try await report(node)
+                    return try await common.show("/cluster") { ClusterText.show($0, .automatic) }
                 }
                 var seeds: [(NodeLocation, ClusterDocument)] = []
                 for location in seed where location != common.node {
@@ -65,18 +65,12 @@ extension ClusterCommand {
                 }
                 _ = try await node.post(
                     "/cluster/init",
-                    ClusterRequest.Initialize(
-                        partitions: partitions, replicationFactor: replicationFactor, inSyncMin: inSyncMin,
-                        voters: voters))
-                try await report(node)
+                    ClusterRequest.Initialize {
+                        ($0.partitions, $0.voters) = (partitions, voters)
+                        ($0.replicationFactor, $0.inSyncMin) = (replicationFactor, inSyncMin)
+                    })
+                try await common.show("/cluster") { ClusterText.show($0, .automatic) }
             }
-        }
-
-        private func report(_ node: NodeConnection) async throws(OperatorFailure) {
-            let bytes = try await node.get("/cluster")
-            let cluster = try node.decode(ClusterDocument.self, from: bytes)
-            if common.json { return Console.print(json: bytes) }
-            Console.print(ClusterText.show(cluster, .automatic))
         }
 
         /// Fetches a node's cluster description, retrying while the node is unreachable.
@@ -121,9 +115,7 @@ extension ClusterCommand {
             try await common.perform { node in
                 let bytes = try await node.post(
                     "/cluster/join", ClusterRequest.Join(seed: seed.address.description, token: token))
-                let cluster = try node.decode(ClusterDocument.self, from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                Console.print(ClusterText.show(cluster, .automatic))
+                try common.printResponse(bytes, from: node) { ClusterText.show($0, .automatic) }
             }
         }
 

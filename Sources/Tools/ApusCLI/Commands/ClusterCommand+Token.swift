@@ -1,7 +1,6 @@
 import ApusProtocol
 import ArgumentParser
 import Foundation
-import NIOHTTP1
 
 extension ClusterCommand {
     struct TokenCommand: AsyncParsableCommand {
@@ -36,8 +35,8 @@ extension ClusterCommand {
 
         func run() async throws {
             try await common.perform { node in
-                let bytes = try await node.post(
-                    "/cluster/tokens", ClusterRequest.CreateToken(validSeconds: hours * 3600, uses: uses))
+                let request = ClusterRequest.CreateToken { ($0.validSeconds, $0.uses) = (hours * 3600, uses) }
+                let bytes = try await node.post("/cluster/tokens", request)
                 let made = try node.decode(TokensDocument.Token.self, from: bytes)
                 guard let token = made.token else { return }
                 if let file {
@@ -70,12 +69,7 @@ extension ClusterCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            try await common.perform { node in
-                let bytes = try await node.get("/cluster/tokens")
-                let tokens = try node.decode(TokensDocument.self, from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                Console.print(ClusterText.tokens(tokens, now: .now, .automatic))
-            }
+            try await common.show("/cluster/tokens") { ClusterText.tokens($0, now: .now, .automatic) }
         }
     }
 
@@ -95,12 +89,7 @@ extension ClusterCommand {
         }
 
         func run() async throws {
-            try await common.perform { node in
-                let bytes = try await node.send(.DELETE, "/cluster/tokens/\(id)")
-                let done = try node.decode(DoneDocument.self, from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                Console.print(Phrases.oneLine(done.message))
-            }
+            try await common.delete("/cluster/tokens/\(id)")
         }
     }
 }

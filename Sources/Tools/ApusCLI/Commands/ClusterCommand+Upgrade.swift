@@ -16,7 +16,7 @@ extension ClusterCommand {
 
         func run() async throws {
             try await common.perform { connection in
-                try await common.done("/cluster/upgrade", [String: String](), connection)
+                try await common.post("/cluster/upgrade", [String: String](), connection)
             }
         }
     }

@@ -28,12 +28,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            try await common.perform { node in
-                let bytes = try await node.get("/cluster")
-                let cluster = try node.decode(ClusterDocument.self, from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                Console.print(ClusterText.show(cluster, .automatic))
-            }
+            try await common.show("/cluster") { ClusterText.show($0, .automatic) }
         }
     }
 
@@ -53,12 +48,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            try await common.perform { node in
-                let bytes = try await node.get("/cluster/nodes")
-                let nodes = try node.decode(NodesDocument.self, from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                Console.print(ClusterText.nodes(nodes, now: .now, .automatic))
-            }
+            try await common.show("/cluster/nodes") { ClusterText.nodes($0, now: .now, .automatic) }
         }
     }
 
@@ -84,12 +74,8 @@ struct ClusterCommand: AsyncParsableCommand {
         var on: UInt64?
 
         func run() async throws {
-            try await common.perform { node in
-                let bytes = try await node.get("/cluster/partitions")
-                let partitions = try node.decode(PartitionsDocument.self, from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                Console.print(
-                    ClusterText.partitions(partitions, onlyTroubled: troubled, on: on, .automatic))
+            try await common.show("/cluster/partitions") {
+                ClusterText.partitions($0, onlyTroubled: troubled, on: on, .automatic)
             }
         }
     }
@@ -143,12 +129,12 @@ struct ClusterCommand: AsyncParsableCommand {
             try await common.perform { connection in
                 if let down {
                     let request = ClusterRequest.Down(node: down, onlyVoter: onlyVoter ? true : nil)
-                    return try await common.done("/cluster/down", request, connection)
+                    return try await common.post("/cluster/down", request, connection)
                 }
                 guard let partition, let node else { return }
                 let request = ClusterRequest.Promote(
                     partition: partition, node: node, acceptDataLoss: acceptDataLoss ? true : nil)
-                try await common.done("/cluster/promote", request, connection)
+                try await common.post("/cluster/promote", request, connection)
             }
         }
     }
@@ -177,7 +163,7 @@ struct ClusterCommand: AsyncParsableCommand {
         func run() async throws {
             let request = ClusterRequest.Settings(
                 replicationFactor: replicationFactor, inSyncMin: inSyncMin, voters: voters)
-            try await common.perform { try await common.done("/cluster/settings", request, $0) }
+            try await common.perform { try await common.post("/cluster/settings", request, $0) }
         }
     }
 
@@ -207,19 +193,8 @@ struct ClusterCommand: AsyncParsableCommand {
         func run() async throws {
             try await common.perform { connection in
                 let request = ClusterRequest.Move(partition: partition, nodes: nodes)
-                try await common.done("/cluster/move", request, connection)
+                try await common.post("/cluster/move", request, connection)
             }
         }
-    }
-}
-
-extension CommonOptions {
-    /// Sends a command and prints its confirmation.
-    func done(
-        _ path: String, _ request: some Encodable & Sendable, _ node: NodeConnection
-    ) async throws(OperatorFailure) {
-        let bytes = try await node.post(path, request)
-        let done = try node.decode(DoneDocument.self, from: bytes)
-        if json { Console.print(json: bytes) } else { Console.print(Phrases.oneLine(done.message)) }
     }
 }

@@ -3,8 +3,9 @@ import ApusProtocol
 import ArgumentParser
 import Foundation
 
-/// The targets of a management command, and the name to record with it.
+/// The options that all management commands share: the node, the actors and the name to record.
 struct ManagementArguments: ParsableArguments {
+    @OptionGroup var common: CommonOptions
     @OptionGroup var actors: ActorSelection
 
     @Option(
@@ -19,9 +20,7 @@ struct ManagementArguments: ParsableArguments {
 
     /// Sends the command to each selected actor in turn, and prints the results.
     /// - Parameter previewed: The only runs that the command may change.
-    func steer(
-        _ command: Steering.Command, _ common: CommonOptions, previewed: [ActorSelection.Target]? = nil
-    ) async throws {
+    func steer(_ command: Steering.Command, previewed: [ActorSelection.Target]? = nil) async throws {
         var steering = Steering(command, by: Self.person(by))
         if let address = try actors.only {
             steering.condition.run = previewed?.first?.run
@@ -40,8 +39,7 @@ struct ManagementArguments: ParsableArguments {
                     try await actors.targets(at: node, usual: steering.usualStatuses)
                 }
             for target in targets {
-                try await steer(
-                    target.address, steering.limited(to: filter, run: target.run), node, common, &counts)
+                try await steer(target.address, steering.limited(to: filter, run: target.run), node, &counts)
             }
         }
         let summary =
@@ -52,7 +50,7 @@ struct ManagementArguments: ParsableArguments {
     }
 
     private func steer(
-        _ address: ActorAddress, _ steering: Steering, _ node: NodeConnection, _ common: CommonOptions,
+        _ address: ActorAddress, _ steering: Steering, _ node: NodeConnection,
         _ counts: inout (changed: Int, same: Int, skipped: Int, refused: Int)
     ) async throws {
         let resultText: String

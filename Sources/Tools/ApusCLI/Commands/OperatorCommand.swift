@@ -3,6 +3,7 @@ import ApusProtocol
 import ApusTransport
 import ArgumentParser
 import Foundation
+import NIOHTTP1
 
 /// The root command of the `apus` tool.
 package struct OperatorCommand: AsyncParsableCommand {
@@ -105,6 +106,30 @@ struct CommonOptions: ParsableArguments {
             throw ExitCode(failure.exitCode)
         }
     }
+
+    /// Fetches the document at `path`, and prints it as JSON or as the lines that `text` returns.
+    func show<Document: Decodable>(_ path: String, as text: (Document) -> [String]) async throws {
+        try await perform { try printResponse(await $0.get(path), from: $0, as: text) }
+    }
+
+    /// Deletes the resource at `path`, and prints the node's confirmation.
+    func delete(_ path: String) async throws {
+        try await perform { try printResponse(await $0.send(.DELETE, path), from: $0, as: confirmation) }
+    }
+
+    /// Sends a command, and prints the node's confirmation.
+    func post(_ path: String, _ request: some Encodable & Sendable, _ node: NodeConnection) async throws {
+        try printResponse(await node.post(path, request), from: node, as: confirmation)
+    }
+
+    func printResponse<Document: Decodable>(
+        _ body: [UInt8], from node: NodeConnection, as text: (Document) -> [String]
+    ) throws(OperatorFailure) {
+        let document: Document = try node.decode(from: body)
+        if json { Console.print(json: body) } else { Console.print(text(document)) }
+    }
+
+    private func confirmation(_ done: DoneDocument) -> [String] { [Phrases.oneLine(done.message)] }
 }
 
 /// The arguments that identify one actor.

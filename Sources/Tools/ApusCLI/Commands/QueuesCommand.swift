@@ -56,7 +56,6 @@ struct QueuesCommand: AsyncParsableCommand {
             abstract: "Delete a message that the run has not taken.",
             discussion: "A sender that waits for a reply receives queue.message_cancelled.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         @Option(help: "The queue that contains the message.")
@@ -67,7 +66,7 @@ struct QueuesCommand: AsyncParsableCommand {
 
         func validate() throws { try target.requireOneActor(for: "--message") }
 
-        func run() async throws { try await target.steer(.cancelMessage(message, queue: queue), common) }
+        func run() async throws { try await target.steer(.cancelMessage(message, queue: queue)) }
     }
 
     struct Redeliver: AsyncParsableCommand {
@@ -75,7 +74,6 @@ struct QueuesCommand: AsyncParsableCommand {
             abstract: "Move dead letters back to their original queue.",
             discussion: "Without --message, the command moves up to 500 messages of each actor.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         @Option(help: "The dead-letter queue.")
@@ -92,7 +90,7 @@ struct QueuesCommand: AsyncParsableCommand {
         func validate() throws { if message != nil { try target.requireOneActor(for: "--message") } }
 
         func run() async throws {
-            try await target.steer(.redeliver(queue: queue, message: message, to: to), common)
+            try await target.steer(.redeliver(queue: queue, message: message, to: to))
         }
     }
 }

@@ -14,7 +14,6 @@ extension RunsCommand {
                 repeated and asks for confirmation.
                 """)
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         @Option(
@@ -34,16 +33,16 @@ extension RunsCommand {
 
         func run() async throws {
             var targets: [ActorSelection.Target] = []
-            try await common.perform { node in
+            try await target.common.perform { node in
                 targets = try await target.actors.targets(
                     at: node, usual: Steering(.rewind(step: to)).usualStatuses)
             }
             if !yes || preview {
-                try await target.steer(.rewind(step: to, isPreview: true), common, previewed: targets)
+                try await target.steer(.rewind(step: to, isPreview: true), previewed: targets)
             }
             guard !preview else { return }
             if !yes { try Self.confirmRewind() }
-            try await target.steer(.rewind(step: to), common, previewed: targets)
+            try await target.steer(.rewind(step: to), previewed: targets)
         }
 
         private static func confirmRewind() throws {
@@ -64,7 +63,6 @@ extension RunsCommand {
                 are redelivered. Nothing is rolled back; use `apus runs cancel --rollback` for that.
                 """)
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         @Option(help: ArgumentHelp("A new input for the run, as JSON.", valueName: "json"))
@@ -73,7 +71,7 @@ extension RunsCommand {
         func validate() throws { try RunsCommand.check(input: input) }
 
         func run() async throws {
-            try await target.steer(.restart(input: input.map { Payload($0) }), common)
+            try await target.steer(.restart(input: input.map { Payload($0) }))
         }
     }
 }

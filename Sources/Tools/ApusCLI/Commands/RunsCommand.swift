@@ -39,11 +39,10 @@ extension RunsCommand {
                 and completed steps are not repeated. Fix the cause of the failure first.
                 """)
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         func run() async throws {
-            try await target.steer(.recover, common)
+            try await target.steer(.recover)
         }
     }
 
@@ -52,10 +51,9 @@ extension RunsCommand {
             abstract: "Start the next attempt of retrying steps now.",
             discussion: "The attempt counts against the step's retries, as it would after the delay.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
-        func run() async throws { try await target.steer(.retryNow, common) }
+        func run() async throws { try await target.steer(.retryNow) }
     }
 
     struct Pause: AsyncParsableCommand {
@@ -66,14 +64,13 @@ extension RunsCommand {
                 The actors continue to handle actions and accept messages.
                 """)
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         @Option(help: "The reason, which is shown in the run's status.")
         var reason = ""
 
         func run() async throws {
-            try await target.steer(.pause(reason: reason), common)
+            try await target.steer(.pause(reason: reason))
         }
     }
 
@@ -81,24 +78,22 @@ extension RunsCommand {
         static let configuration = CommandConfiguration(
             abstract: "Resume paused runs. Timers that expired during the pause fire immediately.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
-        func run() async throws { try await target.steer(.resume, common) }
+        func run() async throws { try await target.steer(.resume) }
     }
 
     struct Cancel: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Cancel runs. Their actors and data are kept.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         @Flag(help: "Run the steps' rollback handlers first, in reverse order.")
         var rollback = false
 
         func run() async throws {
-            try await target.steer(.cancel(rollback: rollback), common)
+            try await target.steer(.cancel(rollback: rollback))
         }
     }
 }

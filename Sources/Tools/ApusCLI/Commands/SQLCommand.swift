@@ -71,9 +71,7 @@ struct SQLCommand: AsyncParsableCommand {
         try await common.perform { node in
             guard let statement = try statement else {
                 let bytes = try await node.perform(.database(DatabaseRequest(.describe)), on: address)
-                let database: DatabaseDocuments.Description = try node.decode(from: bytes)
-                if common.json { return Console.print(json: bytes) }
-                return Console.print(DatabaseText.describe(database))
+                return try common.printResponse(bytes, from: node) { DatabaseText.describe($0) }
             }
             let bytes: [UInt8]
             do throws(OperatorFailure) {

@@ -73,13 +73,12 @@ struct SchedulesCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Cancel a schedule of one actor, or of all matching actors.")
 
-        @OptionGroup var common: CommonOptions
         @OptionGroup var target: ManagementArguments
 
         @Option(help: "The schedule's name, as shown by `apus schedules`.")
         var name: String
 
-        func run() async throws { try await target.steer(.unschedule(name: name), common) }
+        func run() async throws { try await target.steer(.unschedule(name: name)) }
     }
 }
 

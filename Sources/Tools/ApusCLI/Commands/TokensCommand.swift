@@ -107,13 +107,7 @@ struct TokensCommand: AsyncParsableCommand {
         var token: String
 
         func run() async throws {
-            try await common.perform { node in
-                let path = "/access/" + ActorKey.percentEncoded(token)
-                let bytes = try await node.send(.DELETE, path)
-                if common.json { return Console.print(json: bytes) }
-                let done: DoneDocument = try node.decode(from: bytes)
-                Console.print(done.message)
-            }
+            try await common.delete("/access/" + ActorKey.percentEncoded(token))
         }
     }
 }
