@@ -44,8 +44,3 @@ package enum HashFunction: Sendable {
         }
     }
 }
-
-extension Sequence<UInt8> {
-    /// The bytes as lowercase hexadecimal digits.
-    package var hex: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
-}

@@ -1,4 +1,5 @@
 #if TLS
+import ApusBase
 import ApusTransport
 import ApusCrypto
 import ApusHTTP

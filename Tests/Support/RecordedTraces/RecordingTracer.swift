@@ -1,3 +1,4 @@
+import ApusBase
 import Synchronization
 @_exported import Tracing
 

@@ -22,10 +22,7 @@ public struct StreamOffset: Hashable, Sendable, LosslessStringConvertible {
         self.init(index: index, checksum: checksum)
     }
 
-    public var description: String {
-        let digits = String(checksum, radix: 16)
-        return "\(index)-" + String(repeating: "0", count: 8 - digits.utf8.count) + digits
-    }
+    public var description: String { "\(index)-" + UInt64(checksum).hexadecimal(digits: 8) }
 
     /// Returns the offset of the next event, given that event's encoded bytes.
     func next(_ bytes: [UInt8]) -> StreamOffset {

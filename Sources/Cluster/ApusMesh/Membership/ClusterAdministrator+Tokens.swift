@@ -44,7 +44,7 @@ extension ClusterAdministrator {
 
     private static func document(_ entry: JoinTokenTable.Entry) -> TokensDocument.Token {
         TokensDocument.Token(
-            id: entry.id.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined(), token: nil,
+            id: entry.id.hex, token: nil,
             expiresAt: text(entry.expiresAt), uses: entry.usesMax, used: entry.stores.count)
     }
 

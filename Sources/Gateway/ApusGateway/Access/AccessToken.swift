@@ -11,11 +11,7 @@ package enum AccessToken {
     /// Generates a token with 256 random bits.
     static func make() -> String {
         var random = SystemRandomNumberGenerator()
-        let digits = (0..<4).map { _ in
-            let text = String(random.next() as UInt64, radix: 16)
-            return String(repeating: "0", count: 16 - text.count) + text
-        }
-        return "apus_" + digits.joined()
+        return "apus_" + (0..<4).map { _ in (random.next() as UInt64).hexadecimal(digits: 16) }.joined()
     }
 
     /// Returns the token's SHA-256 digest, which is stored instead of the token.

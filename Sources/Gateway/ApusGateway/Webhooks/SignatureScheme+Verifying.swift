@@ -1,3 +1,4 @@
+import ApusBase
 import ApusCrypto
 import ApusProtocol
 import CApusOpenSSL

@@ -35,7 +35,7 @@ package struct AccessGrant: Hashable, Sendable {
 
     /// A short identifier for display. It does not reveal the token.
     package var id: String {
-        digest.prefix(6).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        digest.prefix(6).hex
     }
 
     /// Whether all fields are within their limits.

@@ -93,10 +93,3 @@ public struct TraceContext: Hashable, Sendable {
         tracestate = Self.boundedState(try reader.string())
     }
 }
-
-extension UInt64 {
-    package func hexadecimal(digits: Int) -> String {
-        let text = String(self, radix: 16)
-        return String(repeating: "0", count: Swift.max(0, digits - text.utf8.count)) + text
-    }
-}

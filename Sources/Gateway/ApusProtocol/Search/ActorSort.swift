@@ -108,7 +108,7 @@ package struct SearchPosition: Hashable, Comparable, Sendable, CustomStringConve
     }
 
     package var description: String {
-        let digits = value.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        let digits = value.hex
         return value.isEmpty ? "\(address)" : "\(digits)~\(address)"
     }
 

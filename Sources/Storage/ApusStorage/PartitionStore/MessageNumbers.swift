@@ -23,7 +23,7 @@ struct MessageNumbers {
         let receiver = [24, 16, 8, 0].map { (shift: UInt32) in
             UInt8(truncatingIfNeeded: partition.rawValue >> shift)
         }
-        var statements: [String] = []
+        var lowered: [(id: [UInt8], body: [UInt8])] = []
         for item in try Self.items(.inbox, at: path) where item.id.count == 5 {
             let sender = PartitionID(rawValue: UInt32(Self.bigEndian(item.id[1...])))
             let last = sent[sender]?[[item.id[0]] + receiver] ?? 0
@@ -31,16 +31,22 @@ struct MessageNumbers {
             var writer = ByteWriter()
             writer.byte(item.body[0])
             writer.varint(last)
-            statements.append(
-                """
-                UPDATE item SET body = \(Self.literal(writer.bytes)) \
-                WHERE actor = \(ActorID.partition.rawValue) \
-                AND space = \(ItemSpace.inbox.rawValue) AND id = \(Self.literal(item.id));
-                """)
+            lowered.append((item.id, writer.bytes))
         }
-        guard !statements.isEmpty else { return }
+        guard !lowered.isEmpty else { return }
         do {
-            try Connection(path: path, create: false).execute("BEGIN; \(statements.joined()) COMMIT")
+            let connection = try Connection(path: path, create: false)
+            try connection.transaction { () throws(SQLiteError) in
+                for (id, body) in lowered {
+                    let update = try connection.statement(
+                        "UPDATE item SET body = ?1 WHERE actor = ?2 AND space = ?3 AND id = ?4")
+                    try update.bind(copying: body, at: 1)
+                    try update.bind(Int64(bitPattern: ActorID.partition.rawValue), at: 2)
+                    try update.bind(Int64(ItemSpace.inbox.rawValue), at: 3)
+                    try update.bind(copying: id, at: 4)
+                    try update.run()
+                }
+            }
         } catch { throw StoreError(error, what: path, path: path) }
     }
 
@@ -55,9 +61,5 @@ struct MessageNumbers {
 
     private static func bigEndian(_ bytes: ArraySlice<UInt8>) -> UInt64 {
         bytes.reduce(0) { $0 << 8 | UInt64($1) }
-    }
-
-    private static func literal(_ bytes: [UInt8]) -> String {
-        "x'" + bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() + "'"
     }
 }

@@ -67,7 +67,7 @@ package enum DatabaseText {
         case .integer(let value): String(value)
         case .real(let value): String(value)
         case .text(let value): value
-        case .blob(let value): "x'" + value.map { String(format: "%02x", $0) }.joined() + "'"
+        case .blob(let value): "x'" + value.hex + "'"
         }
     }
 

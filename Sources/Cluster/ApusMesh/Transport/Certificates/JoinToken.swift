@@ -1,3 +1,4 @@
+import ApusBase
 import CApusOpenSSL
 
 /// A secret with which a new node and the admitting member authenticate each other.
@@ -17,11 +18,7 @@ package struct JoinToken: Hashable, Sendable, CustomStringConvertible, CustomRef
     }
 
     /// The token's text form, for the operator. It contains the secret.
-    package var text: String {
-        let hex = Array("0123456789abcdef".utf8)
-        let digits = (authority + secret).flatMap { [hex[Int($0 >> 4)], hex[Int($0 & 15)]] }
-        return Self.prefix + String(decoding: digits, as: UTF8.self)
-    }
+    package var text: String { Self.prefix + (authority + secret).hex }
 
     package init(text: String) throws(CertificateError) {
         guard text.hasPrefix(Self.prefix) else { throw .badToken }

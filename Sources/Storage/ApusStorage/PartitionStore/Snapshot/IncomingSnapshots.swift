@@ -78,9 +78,7 @@ final class IncomingSnapshots: Sendable {
     }
 
     func path(_ partition: PartitionID, image: UInt64) -> String {
-        let digits = String(image, radix: 16)
-        return directory + "/" + StateStore.name(of: partition) + "."
-            + String(repeating: "0", count: 16 - digits.count) + digits
+        directory + "/" + StateStore.name(of: partition) + "." + image.hexadecimal(digits: 16)
     }
 
     /// Creates the directory if it does not exist.

@@ -43,8 +43,7 @@ final class StateStore: Sendable {
 
     /// Returns the partition's name in file paths: four hexadecimal digits.
     static func name(of partition: PartitionID) -> String {
-        let digits = String(partition.rawValue, radix: 16)
-        return String(repeating: "0", count: max(0, 4 - digits.count)) + digits
+        UInt64(partition.rawValue).hexadecimal(digits: 4)
     }
 
     /// Opens the file if it exists, and returns its last applied record.
