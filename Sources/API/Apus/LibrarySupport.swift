@@ -37,11 +37,8 @@ extension Workflow {
     ///
     /// A library uses them to skip the operations of a configuration that a deploy has changed.
     package func remainingOperations() async throws -> [String: RemovedOperation] {
-        let all: [RemovedOperation] = [
-            .step, .turn, .sleep, .next, .loop, .join, .race, .attempt, .call, .send, .checkpoint, .version,
-        ]
-        return try await driver.remainingOperations(in: scope).compactMapValues { kind in
-            all.first { $0.kind == kind }
+        try await driver.remainingOperations(in: scope).compactMapValues { kind in
+            RemovedOperation.allCases.first { $0.kind == kind }
         }
     }
 }

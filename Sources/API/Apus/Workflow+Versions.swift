@@ -1,7 +1,7 @@
 import ApusWorkflowCore
 
 /// The type of an operation that you removed from a workflow.
-public enum RemovedOperation: Sendable {
+public enum RemovedOperation: CaseIterable, Sendable {
     case step, turn, sleep, next, loop, join, race, attempt, call, send, checkpoint, version
 
     var kind: OperationKind {

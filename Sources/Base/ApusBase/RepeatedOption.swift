@@ -15,9 +15,11 @@ package enum RepeatedOption {
 
     /// Returns an error message for the first such option.
     /// - Parameter help: ArgumentParser's JSON description of the command that parsed the arguments.
-    package static func problem(in arguments: [String], help: String) throws -> String? {
+    package static func problem(in arguments: [String], help: @autoclosure () -> String) throws -> String? {
         let given = arguments.prefix { $0 != "--" }.map { String($0.prefix { $0 != "=" }) }
-        let declared = try JSONDecoder().decode(Help.self, from: Data(help.utf8)).command.arguments ?? []
+        // Describing a command is slow, so skip it unless there are two options.
+        guard given.count(where: { $0.hasPrefix("--") }) > 1 else { return nil }
+        let declared = try JSONDecoder().decode(Help.self, from: Data(help().utf8)).command.arguments ?? []
         for option in declared where option.kind == "option" && !option.isRepeating {
             let names = (option.names ?? []).map { "--\($0.name)" }
             if given.count(where: names.contains) > 1 { return "\(names[0]) can be given only once" }
