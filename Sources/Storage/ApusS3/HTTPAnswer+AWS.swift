@@ -6,8 +6,11 @@ extension HTTPAnswer {
     var awsCode: String? { S3Listing.text(of: "Code", in: body.prefix(4_096)) }
 
     var isTemporaryAWSError: Bool {
-        [408, 429, 500, 502, 503, 504].contains(status)
-            || status == 400 && ["RequestTimeout", "Throttling", "IDPCommunicationError"].contains(awsCode)
+        // STS also reports InvalidIdentityToken while it cannot fetch the identity provider's keys.
+        let codes: [String?] = [
+            "RequestTimeout", "Throttling", "IDPCommunicationError", "InvalidIdentityToken",
+        ]
+        return [408, 429, 500, 502, 503, 504].contains(status) || status == 400 && codes.contains(awsCode)
     }
 
     /// The status, followed by the error's code and message.

@@ -14,6 +14,7 @@ final class S3RenewalTests: Sendable {
     private let home: String = NSTemporaryDirectory() + "apus-home-\(UUID())"
     private let validKey: Mutex<String> = Mutex("")
     private let slowDowns: Atomic<Int> = Atomic(0)
+    private let tokenRejections: Atomic<Int> = Atomic(0)
     private let issued: Atomic<Int> = Atomic(0)
 
     deinit { try? FileManager.default.removeItem(atPath: home) }
@@ -37,6 +38,9 @@ final class S3RenewalTests: Sendable {
                 authorization == key
                     || String(decoding: request.body, as: UTF8.self).hasSuffix("Token=" + key)
             else { return (403, "") }
+            if tokenRejections.subtract(1, ordering: .relaxed).oldValue > 0 {
+                return (400, "<Code>InvalidIdentityToken</Code>")
+            }
             issued.add(1, ordering: .relaxed)
             let fields = [
                 "AccessKeyId": key, "SecretAccessKey": "s", "Expiration": (Date() + 3_600).ISO8601Format(),
@@ -89,6 +93,16 @@ final class S3RenewalTests: Sendable {
             #expect(try await store.credentials.current(at: Date() + 3_000).keyID == "third")
             validKey.withLock { $0 = "unknown" }
             await #expect(throws: OperatorFailure.self) { try await store.write([1], to: "f") }
+        }
+    }
+
+    @Test("A web identity token that STS cannot verify at first is sent again")
+    func retriesUnverifiedIdentityToken() async throws {
+        try await withStore("web") { (store) async throws in
+            tokenRejections.store(2, ordering: .relaxed)
+            try await store.write([1], to: "f")
+            let count = issued.load(ordering: .relaxed)
+            #expect(count == 1)
         }
     }
 
