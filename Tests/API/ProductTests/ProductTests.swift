@@ -53,6 +53,20 @@ struct ProductTests {
         print("Ran seeds \(finished) on \(nodes) node(s): \(lines) operations")
     }
 
+    /// These sequences are too rare for the fixed seeds, so the test searches for a script that has them.
+    @Test(
+        "A cluster keeps all invariants through a restore to a time and through the loss of its majority",
+        arguments: [("Backups", ["markTime", "restoreAll"]), ("Recoveries", ["loseMajority"])])
+    func clusterRecoversFromDisasters(feature: String, operations: [String]) async throws {
+        let features: [String] = [feature, Actions.name, Queues.name, ChildRuns.name, Effects.name]
+        let scripts = try (UInt64(1)...300).map { try Script(seed: $0, nodes: 3, only: features) }
+        let match = scripts.first { script in
+            let lines = script.lines.filter { $0.call.feature == feature }.map(\.description)
+            return lines.count <= 4 && lines.starts(with: operations) { $0.contains($1) }
+        }
+        if let finding = try await ScriptRunner.run(try #require(match)) { Issue.record("\(finding)") }
+    }
+
     /// A new feature changes the script of every seed, so the failure suggests seeds to add.
     @Test("The fixed seeds use every feature, and crash a cluster")
     func coverage() throws {
