@@ -1,4 +1,3 @@
-import ApusBase
 import Synchronization
 @_exported import Tracing
 
