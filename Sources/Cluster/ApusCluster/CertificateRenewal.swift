@@ -80,8 +80,8 @@ actor CertificateRenewal {
         }
         // The map does not record which member holds the authority's key, so send the request to all of them.
         for node in maps.map?.nodes ?? [] where node.isUp && node.id != me {
-            // Release 0.1 closes the connection when it receives this frame. Members of that release can only
-            // exist at format version 1.
+            // Release 0.1 closes the connection when it receives a renewal frame, so skip peers that may run
+            // it. Such peers can only exist while the cluster is at format version 1.
             let protocolVersion = await transport.peer(node.id, on: .bulk)?.version ?? 1
             guard maps.formatVersion >= .v2 || protocolVersion >= 2 else { continue }
             await send(ClusterFrames.renewal, [request.der], to: node.id)

@@ -4,10 +4,11 @@ import ApusClusterCore
 extension ClusterMember {
     /// The polling interval of `wait`.
     private static let pollInterval = Duration.milliseconds(10)
-    /// If the map does not change for this long, the handover has stalled: no other node can take more
+    /// How long the map may stay unchanged before `handOff` concludes that no other node can take more
     /// partitions.
     private static let stallTimeout = Duration.seconds(2)
-    /// How long to wait for a new leader, and then again for this process to be declared down.
+    /// The timeout for each of the two shutdown stages: electing a new leader, and declaring this process
+    /// down.
     private static let departureTimeout = Duration.seconds(2)
 
     /// Hands this process's partitions over to other nodes while it continues to serve. Callers see only a
@@ -41,7 +42,7 @@ extension ClusterMember {
     /// Gives up leadership and asks to be declared down, so that other nodes need not detect a failure. Call
     /// it after the host has stopped.
     func announceShutdown() async {
-        // Without another voter, no node could process the request.
+        // If no other voter is live, no node could process the request to be declared down.
         guard await control.stopLeading() else { return }
         await wait(Self.departureTimeout) { [control] _ in await !control.isLeader }
         await wait(Self.departureTimeout) { [control] _ in await control.announceShutdown() }

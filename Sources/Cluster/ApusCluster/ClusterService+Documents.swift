@@ -110,7 +110,8 @@ extension ClusterService: ActorSearching {
             throw .attentionNeedsUpgrade
         }
         for attempt in 0..<3 {
-            // A new owner serves a partition shortly after the map has changed.
+            // Wait before retrying, because a new owner needs a moment after the map change before it serves
+            // the partition.
             if attempt > 0 { try? await Task.sleep(for: .milliseconds(100 * attempt)) }
             let epochs = try ownership()
             do {

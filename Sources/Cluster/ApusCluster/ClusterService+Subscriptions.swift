@@ -88,8 +88,9 @@ final class RoutedSubscription: Sendable {
     }
 }
 
-/// A subscription follows its actor when the owner changes. Events emitted during the change are delivered if
-/// the actor retains them, and no event is delivered twice (A40).
+/// Event subscriptions. When an actor's owner changes, its subscriptions are reattached to the new owner.
+/// Events emitted during the change are delivered if the actor retains them, and no event is delivered twice
+/// (A40).
 extension ClusterService {
     package func subscribe(
         to event: String, of actor: ActorAddress, after position: String?,

@@ -85,7 +85,7 @@ package final class ClusterService: ActorService {
     ) -> RequestToken {
         if let redirection = redirection(of: request) {
             reply(.failure(redirection))
-            // This token matches no request.
+            // The request is already complete, so return a token that `abandon` ignores.
             return RequestToken(rawValue: .max)
         }
         let partition = ring.partition(of: request.target)
@@ -121,7 +121,7 @@ package final class ClusterService: ActorService {
         retrySubscriptions()
     }
 
-    /// Fails the requests that wait for an owner, now and in the future.
+    /// Fails all requests that are waiting for an owner. Later requests fail instead of waiting.
     func stop() {
         isStopped.store(true, ordering: .relaxed)
         for stripe in routers.indices { decide(stripe) { $0.stop(now: EventLoop.now, &$1) } }

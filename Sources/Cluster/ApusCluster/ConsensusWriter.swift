@@ -19,6 +19,8 @@ final class ConsensusWriter: Sendable {
     private let onPersisted: @Sendable (UInt64) -> Void
     private let onFailure: @Sendable (MemberFailure) -> Void
 
+    /// Creates a writer that owns `store`.
+    ///
     /// `onPersisted` receives the number of the latest durable write; all earlier writes are durable too.
     /// `onFailure` is called at most once, and nothing is written afterwards (R14).
     init(

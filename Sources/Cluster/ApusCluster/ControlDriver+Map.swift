@@ -18,7 +18,8 @@ extension ControlDriver {
         // Include the Raft configuration, because the map's voter list lags behind it.
         let members = Set(map.voters.voters + server.raft.configuration.voters).sorted()
         client.setVoters(members.map { ControlPeer(rawValue: $0.node.rawValue) })
-        // A voter also knows the IDs that were removed before the map recorded removals.
+        // Older maps do not record removed node IDs. A voter can use its count of issued IDs instead,
+        // provided that its Raft state is not newer than `map`.
         let isCovered = server.state.map.map { $0.version <= map.version } ?? false
         let issued = max(map.highestRemovedNode, NodeID(rawValue: isCovered ? server.state.nodesIssued : 0))
         transport.assumeIsolated { $0.learn(members: map.nodes.map(\.id), issued: issued) }
@@ -38,7 +39,8 @@ extension ControlDriver {
         let record = PeerDirectory.Record(store: node.store, incarnation: node.disk.persisted)
         transport.assumeIsolated { $0.learn(node.id, record) }
         let text = node.profile.meshAddress
-        // A replacement often takes over the address of the lost node.
+        // A replacement node often reuses the lost node's address. Stop dialing that address, because this
+        // node would connect to itself.
         if node.liveness == .down, text == setup.registration.profile.meshAddress, !links.contains(node.id) {
             addresses[node.id] = nil
             return transport.assumeIsolated { $0.disconnect(node.id) }

@@ -16,7 +16,8 @@ import Synchronization
 package actor ControlDriver: ControlPlane {
     /// The tick interval of the state machines. The election timeout is at least ten ticks.
     static let tick = Duration.milliseconds(50)
-    /// An idle leader sends three heartbeats per minimum election timeout. New entries are sent immediately.
+    /// The Raft settings. An idle leader sends three heartbeats per minimum election timeout, and sends new
+    /// entries immediately.
     static let consensus: Raft.Settings = {
         var settings = Raft.Settings()
         settings.heartbeatTicks = 3
@@ -37,7 +38,8 @@ package actor ControlDriver: ControlPlane {
         var logger: Logger
         /// Persists a newly issued incarnation. Called on a thread that may block.
         var persistIncarnation: @Sendable (NodeIncarnation) throws -> Void
-        /// Called after registration. It includes the current map, because no further map change may follow.
+        /// Called when the process has registered. The callback receives the current map, because `onMap` is
+        /// only called if the map changes again.
         var onRegistered: @Sendable (NodeIncarnation, ClusterMap) -> Void
         var onMap: @Sendable (ClusterMap) -> Void
         /// Called when the handover of a local partition advances or is cancelled.
@@ -82,7 +84,7 @@ package actor ControlDriver: ControlPlane {
     var announcesShutdown = false
     var failovers: FailoverTracker
 
-    /// `store` must be the store from which `setup.state` was read.
+    /// Creates a driver. `store` must be the store from which `setup.state` was read.
     init(_ setup: Setup, store: sending ConsensusStore, transport: MeshTransport) throws {
         self.setup = setup
         self.transport = transport
@@ -203,7 +205,7 @@ package actor ControlDriver: ControlPlane {
 
     private func ticked() {
         guard !hasEnded else { return }
-        // A request that could not be sent will get no reply.
+        // Report the peers to which a send failed, so that the client does not wait for their replies.
         for peer in unreachable.sorted() { take(client.handle(.gone(peer))) }
         unreachable.removeAll()
         observe()

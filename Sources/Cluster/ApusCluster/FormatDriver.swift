@@ -20,7 +20,8 @@ package actor FormatDriver {
     private var timer: MeshTimer?
     private var lastVersion: FormatVersion?
 
-    /// - Parameter automatic: the newest version that the cluster may reach without an operator's command.
+    /// Creates a driver. `automatic` is the newest format version that the cluster may reach without an
+    /// operator's command.
     init(_ control: ControlDriver, store: PartitionStore, automatic: FormatVersion, logger: Logger) {
         self.control = control
         self.store = store

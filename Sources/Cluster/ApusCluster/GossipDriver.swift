@@ -70,7 +70,8 @@ package actor GossipDriver {
     func follow(_ map: ClusterMap) {
         guard swim != nil else { return }
         mapVersion = map.version.rawValue
-        // No process uses an issued incarnation until it has persisted it.
+        // List each node's persisted incarnation, because a process does not use a newly issued incarnation
+        // until it has persisted it.
         let nodes = map.nodes.map { Swim.Listed($0.id, $0.disk.persisted, isUp: $0.isUp) }
         guard nodes != listed else { return }
         listed = nodes

@@ -105,8 +105,8 @@ actor MeshCarrier: PartitionCarrier {
 
     /// Fails the batches sent to nodes that are down, and resends waiting messages to new owners immediately.
     func follow(_ map: ClusterMap) {
-        // The connection to an unresponsive node stays open for seconds, and each pending batch blocks a
-        // stream.
+        // Do not wait for the connection to an unresponsive node to time out. That takes seconds, during
+        // which each pending batch blocks later messages between its two partitions.
         for node in map.nodes where !node.isUp && counts[node.id, default: 0] > 0 { disconnected(node.id) }
         let now = map.partitions.map { $0.owner?.node }
         for (number, owner) in now.enumerated() where owner != nil && owner != me {

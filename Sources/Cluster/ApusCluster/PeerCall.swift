@@ -31,7 +31,7 @@ package struct PeerCall: Sendable {
     /// The call ID, which is unique within the calling process.
     package var id: UInt64
     package var body: Body
-    /// For a request that accepts a streamed reply: the initial credit and position.
+    /// The initial credit and position of a streamed reply, or nil if the caller does not accept one.
     package var stream: StreamStart?
 
     package init(id: UInt64, body: Body, stream: StreamStart? = nil) {
@@ -123,7 +123,8 @@ package struct EventStart: Hashable, Sendable {
     /// The last position received, or nil to start with all retained events.
     package var after: String?
 
-    /// Ignores a malformed position, because clients can send arbitrary text.
+    /// Creates a start position. A malformed position is treated as nil, because clients can send arbitrary
+    /// text.
     package init(after position: String?) {
         after = position.flatMap { $0.utf8.allSatisfy(Self.isPartOfPosition) && !$0.isEmpty ? $0 : nil }
     }

@@ -62,7 +62,8 @@ actor PeerExchange {
         }
         let id = callTable.takeID()
         let stream: (any ReplyStream)? = if case .request(let request) = body { request.stream } else { nil }
-        // The router abandons a call whose stream is closed, so only credit is forwarded.
+        // Forward only credit signals. A close signal needs no handling here, because the router then
+        // abandons the call.
         let start = stream?.attach { [weak self, loop] signal in
             guard case .credit(let credit) = signal else { return }
             loop.post { [weak self] in self?.assumeIsolated { $0.grant(credit, to: id) } }
@@ -164,13 +165,15 @@ actor PeerExchange {
         case .reply(let reply): finish(answer.id, at: node, with: .success(reply))
         case .failure(let error): finish(answer.id, at: node, with: .failure(error))
         case .part(let part):
-            // This node may have abandoned the call while the connection stayed open.
+            // If the call has already ended here, repeat the cancellation so that the peer stops sending
+            // parts.
             if !streams.deliver(part, of: answer.id, from: node) {
                 send(PeerCall(id: answer.id, body: .abandon), to: node)
             }
         case .event(let payload, let position, let isPartial):
             guard let watch = remoteSubscriptions[answer.id], watch.node == node else {
-                // An earlier unsubscribe may have been dropped because the send queue was full.
+                // Unsubscribe again, because the first request may have been dropped when the send queue was
+                // full.
                 send(PeerCall(id: answer.id, body: .unsubscribe), to: node)
                 return
             }
@@ -324,7 +327,7 @@ actor PeerExchange {
         }
         let body = PeerResponse.Body.event(
             delivery.payload, at: delivery.position, isPartial: delivery.isPartial)
-        // A subscriber that cannot keep up must resubscribe.
+        // If the peer's send queue is full, end the subscription. The peer then resubscribes.
         if !trySend(PeerResponse(id: id, body: body), to: node) { end(id, subscription, .moved, for: node) }
     }
 

@@ -33,7 +33,7 @@ struct PeerStreams {
 
     func channel(_ id: UInt64, for node: NodeID) -> ReplyChannel? { served[node]?[id] }
 
-    /// Stops the producer, if the call has one.
+    /// Closes the reply channel of a served call, if it has one, which stops the stream's producer.
     mutating func endServed(_ id: UInt64, for node: NodeID) { served[node]?.removeValue(forKey: id)?.close() }
 
     /// Ends all streams to and from a node.

@@ -1,7 +1,7 @@
 import ApusBase
 
-/// Encodes a certificate request, or an issued certificate with its authority's certificate. Each part is in
-/// DER.
+/// Encodes the payload of certificate frames as a list of byte strings: a certificate request, an issued
+/// certificate with the authority's certificate, or the authority's key and certificate.
 package enum RenewalFrame {
     package static func encode(_ parts: [[UInt8]]) -> [UInt8] {
         var writer = ByteWriter()

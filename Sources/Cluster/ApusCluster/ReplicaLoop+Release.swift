@@ -5,12 +5,13 @@ import ApusReplicationCore
 import ApusStorage
 import Logging
 
-/// Deletes the local copies of partitions that have moved away. `Replica+Release.swift` has the rules.
+/// Deletes the local replicas of partitions that have moved to other nodes. This node first asks each
+/// partition's owner to release the replica; see `Replica+Release.swift` for the rules.
 ///
-/// A request is a `ReplicationFrame` with one `confirm` for each partition. The response repeats the released
-/// ones.
+/// A request is a `ReplicationFrame` with one `confirm` message per partition. The response echoes the
+/// messages of the partitions that the owner has released.
 extension ReplicaLoop {
-    /// The interval between requests.
+    /// The interval between release requests, in ticks.
     static let releaseTicks: UInt64 = 60
     private static let releasesMax: Int = 256
 
@@ -49,7 +50,7 @@ extension ReplicaLoop {
     }
 
     private func send(_ kind: FrameKind, _ groups: [ReplicationFrame.Group], to node: NodeID) {
-        // Pending acknowledgements must precede the request.
+        // Flush pending acknowledgements first, so that the owner receives them before the release request.
         finishRound()
         let frame = Frame(kind, ReplicationFrame(Array(groups.prefix(Self.releasesMax))).encoded())
         transport.assumeIsolated { _ = $0.send(frame, to: node, on: .data) }

@@ -55,7 +55,7 @@ actor ReplicaLoop {
     /// The replication rules to enforce. Only tests disable any.
     private let rules: ReplicationRules
 
-    /// `store` must be opened for replication and not yet started.
+    /// Creates the loop. `store` must be opened for replication and not yet started.
     init(
         _ store: PartitionStore, control: ControlDriver,
         settings: ReplicationSettings = ReplicationSettings(),

@@ -21,7 +21,8 @@ package final class ReplicationDriver: StoreOnDisk {
 
     package var formatVersion: FormatVersion { max(maps.formatVersion, versionInUse) }
 
-    /// - Parameter formats: the cluster's formats when this node became a member.
+    /// Creates a driver. `formats` contains the cluster's format versions from the time when this node became
+    /// a member.
     init(_ replicas: ReplicaLoop, maps: MapCache, formats: FormatVersions) throws(StoreError) {
         self.maps = maps
         // Version 2 data proves that the cluster runs release 0.2 or newer, even if the partition map has an

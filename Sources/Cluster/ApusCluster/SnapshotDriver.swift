@@ -66,7 +66,7 @@ actor SnapshotDriver {
     private let logger: Logger
     private var replicas: Replicas?
     private var queuedTransfers: [QueuedTransfer] = []
-    /// The exports in progress. Each pins its partition's state.
+    /// The target replica of each export in progress. An export pins its partition's state.
     private var exporting: [PartitionID: ReplicaID] = [:]
     private var outgoing: [UInt64: Outgoing] = [:]
     private var incoming: [PartitionID: Incoming] = [:]

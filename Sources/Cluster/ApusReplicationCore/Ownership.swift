@@ -77,8 +77,9 @@ package struct Progress: Sendable {
     var waitingSince: UInt64?
     /// The time since which the replica has lagged without progress, or nil if it is up to date.
     var behindSince: UInt64?
-    /// A recent end of the owner's log, sampled at `goalSince`. A replica that keeps reaching this goal
-    /// counts as caught up, although under load it never has the latest record.
+    /// The position that the replica must reach next: the end of the owner's log at `goalSince`. A replica
+    /// that keeps reaching this position in time counts as caught up, even though under load it never has the
+    /// latest record.
     var goal: LogPosition?
     var goalSince: UInt64 = 0
     var caughtUpSince: UInt64?

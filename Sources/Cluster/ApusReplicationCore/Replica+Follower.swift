@@ -142,7 +142,8 @@ extension Replica {
         isInstalling = false
         acknowledged = .zero
         matched = epoch == promised ? mark.position : .zero
-        // Overwrite the commit position: a damaged replica's old position does not apply to the new state.
+        // Overwrite the commit position even if it decreases. If the replica was damaged, its previous
+        // position referred to a log that has now been discarded.
         committed = mark.position
         effects.append(.committed(committed))
         acknowledge(&effects)

@@ -355,7 +355,8 @@ extension Progress {
                 return
             }
             state = .stream
-            // The replica is following the log after all, perhaps because the missing records were in flight.
+            // The replica's log matches, so it needs no snapshot. The records that appeared to be missing may
+            // have been in flight.
             needsSnapshot = false
         }
     }

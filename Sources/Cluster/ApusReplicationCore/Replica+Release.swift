@@ -1,22 +1,25 @@
 import ApusBase
 
-/// Decides when a node may delete its copy of a partition that has moved away (R21).
+/// Decides when a node may delete its local data for a partition that has moved to other nodes (R21).
 ///
-/// The local map is no proof, because the node may have become a replica again since. The node therefore
-/// stops acknowledging, and asks the owner on the connection that carried its acknowledgements. If the owner
-/// does not count it as a replica, and no append has arrived in between, nothing depends on the copy.
+/// The local map is not sufficient, because it may be outdated and the node may have become a replica again.
+/// The node therefore stops acknowledging records, and asks the owner on the same connection that carried its
+/// acknowledgements. If the owner does not count the node as a replica, and no append has arrived in the
+/// meantime, the data is no longer needed.
 extension Replica {
     /// Whether this node stores records of a partition of which it is not a replica.
     package var isSurplus: Bool {
         log.end.position > .zero && owner == nil && !isInstalling && writes.isEmpty && excludes(me.node)
     }
 
-    /// Returns whether this replica is the serving owner of `epoch`, and does not rely on the node's copy.
+    /// Returns whether `node` may delete its data for this partition. That requires this replica to be the
+    /// serving owner in `epoch`, and `node` to be neither in sync nor a learner.
     package func releases(_ node: NodeID, in epoch: Epoch) -> Bool {
         servingEpoch == epoch && excludes(node) && owner?.peers.contains { $0.replica.node == node } == false
     }
 
-    /// Returns whether the response of the owner of `epoch` to the latest `releaseRequested` is still valid.
+    /// Returns whether the local data can be deleted after the owner of `epoch` has released it. The release
+    /// is void if the epoch has changed or an append has arrived since `releaseRequested`.
     package func mayDelete(releasedIn epoch: Epoch) -> Bool {
         isSurplus && epoch == promised && leader == nil
     }

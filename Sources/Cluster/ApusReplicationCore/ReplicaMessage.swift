@@ -68,11 +68,11 @@ package enum ReplicaEvent: Sendable {
     case snapshotInstalled(LogMark, epochs: [EpochStart], epoch: Epoch)
     /// A snapshot transfer to a replica has ended, successfully or not.
     case snapshotEnded(ReplicaID)
-    /// This node asks the owner whether it may delete its copy. It acknowledges nothing until the next
-    /// append.
+    /// This node has asked the owner for permission to delete its local data. The replica sends no
+    /// acknowledgements until the next append.
     case releaseRequested
-    /// The store is replacing the copy with an empty snapshot. `snapshotInstalled` or `snapshotFailed`
-    /// follows.
+    /// The store is deleting the local data by installing an empty snapshot. `snapshotInstalled` or
+    /// `snapshotFailed` follows.
     case deletionStarted
     /// Requests confirmation that this process still owns the partition, for a linearizable read.
     case confirmRead(UInt64)

@@ -24,7 +24,7 @@ package struct AlarmModel: Sendable {
     package private(set) var fired = 0
     package private(set) var missing = 0
     package private(set) var doubled = 0
-    /// The delays of the fired timers in microseconds, unordered.
+    /// How late each timer fired, in microseconds and in no particular order.
     package private(set) var lateness: [UInt32] = []
 
     package init() {}

@@ -3,15 +3,16 @@ package struct LoadFindings: Hashable, Sendable {
     /// The number of findings whose text is kept. All findings are counted.
     package static let findingsMax = 10
 
-    /// Acknowledged operations whose effect is missing.
+    /// The number of acknowledged operations whose effect is missing.
     package private(set) var lost = 0
-    /// Operations that took effect more often than requested.
+    /// The number of operations that took effect more often than requested.
     package private(set) var doubled = 0
-    /// Timers that fired before they were due.
+    /// The number of timers that fired before they were due.
     package private(set) var early = 0
-    /// Linearizability violations: responses that miss a change acknowledged before the request.
+    /// The number of linearizability violations: responses that did not reflect a change that was
+    /// acknowledged before their request.
     package private(set) var contradictions = 0
-    /// Operations that could not be verified because their run did not complete.
+    /// The number of operations that could not be verified because their run did not complete.
     package private(set) var undecided = 0
     package private(set) var findings: [String] = []
 

@@ -58,7 +58,8 @@ package struct LoadSettings: Sendable {
     /// The number of accounts per bank. A new bank opens after 50 transfers per account, which bounds the
     /// size of each ledger.
     package var accounts = 50
-    /// The percentages of each operation type. The remaining operations are increments by action.
+    /// The percentage of operations that increment a counter through a completable message. Operations that
+    /// no percentage covers increment a counter through an action.
     package var requestsPercent = 20
     package var keyedPercent = 0
     package var ordersPercent = 0
@@ -68,7 +69,8 @@ package struct LoadSettings: Sendable {
     /// The range of the timers' due times, relative to the start.
     package var timersDue: ClosedRange<Duration> = .zero ... .seconds(10)
     package var inFlight = 64
-    /// The test ends at `operationsMax` or `duration`, whichever is reached first. `nil` means no limit.
+    /// The maximum number of operations, or `nil` for no limit. The test ends at this limit or after
+    /// `duration`, whichever comes first.
     package var operationsMax: Int?
     package var duration: Duration?
     /// How long to retry a call before its outcome counts as unknown, and how long to wait for runs to
@@ -85,7 +87,8 @@ package struct LoadSettings: Sendable {
 /// Each counter's sequence depends only on the seed and the counter's number. Counters are first visited in
 /// order, so that all are used, and then chosen at random.
 package struct LoadProgram: Sendable {
-    /// Bounds the model's memory use. Beyond these limits, counter operations are generated instead.
+    /// The maximum number of orders, which bounds the model's memory use. Beyond this limit or
+    /// `transfersMax`, other operations are generated instead.
     static let ordersMax = 1_000_000
     static let transfersMax = 1_000_000
 

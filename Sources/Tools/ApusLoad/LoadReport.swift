@@ -42,7 +42,7 @@ package struct LoadReport: Sendable {
         return "every acknowledged operation took effect exactly once"
     }
 
-    /// 0 if the test passed, 1 if it found a violation, and 75 if it was inconclusive.
+    /// The process exit code: 0 if the test passed, 1 if it found a violation, and 75 if it was inconclusive.
     package var exitCode: Int32 {
         if !verdict.isClean { return 1 }
         return verdict.undecided > 0 || model.acknowledged == 0 ? 75 : 0

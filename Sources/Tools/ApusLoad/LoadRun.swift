@@ -48,7 +48,8 @@ package final class LoadRun: Sendable {
             [HTTPCaller(host: host, port: port, token: NodeConnection.tokenOfEnvironment)], outside)
     }
 
-    /// `nodes` can be any subset of a cluster. `outside` is the address of the mock services.
+    /// Creates a load test. `nodes` can be any subset of a cluster's nodes, and `outside` is the address of
+    /// the mock services.
     package convenience init(
         _ settings: LoadSettings, nodes: [NodeLocation], outside: NodeLocation? = nil
     ) throws(ClientConfigurationError) {

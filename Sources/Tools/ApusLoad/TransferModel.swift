@@ -75,7 +75,7 @@ package struct TransferModel: Sendable {
     package private(set) var moneyFound = 0
     package private(set) var accountsJudged = 0
 
-    /// Takes the number of accounts and transfers per bank. Transfers never cross banks.
+    /// Creates a model with the given number of accounts and transfers per bank. Transfers never cross banks.
     package init(accountsOfBank: Int, transfersOfBank: Int) {
         self.accountsOfBank = accountsOfBank
         self.transfersOfBank = transfersOfBank

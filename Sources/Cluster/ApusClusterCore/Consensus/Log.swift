@@ -6,7 +6,8 @@ struct Log: Sendable {
     /// Each configuration and the index at which it took effect. Never empty: the first is the snapshot's.
     private var configurations: [(index: Raft.Index, configuration: Raft.Configuration)]
 
-    /// `entries` must be consecutive. They may overlap the snapshot, but must not leave a gap after it.
+    /// Creates a log from stored state. `entries` must be consecutive. They may overlap the snapshot, but
+    /// must not leave a gap after it.
     init(snapshot: Raft.Snapshot, entries: [Raft.Entry]) {
         if let first = entries.first, first.index <= snapshot.position.index {
             // The first entry becomes the base, because the term of its predecessor is unknown.
@@ -56,10 +57,10 @@ struct Log: Sendable {
         return fitting.isEmpty ? Array(rest.prefix(1)) : Array(fitting)
     }
 
-    /// Returns the last position at or before `position` at which this log can match a log that contains
-    /// `position`.
+    /// Returns the last position at which this log could match another replica's log, given that the other
+    /// log contains `position`.
     ///
-    /// Terms never decrease along a log, so local entries with a greater term cannot match.
+    /// Terms never decrease along a log, so local entries with a greater term than `position` cannot match.
     func agreement(with position: Raft.Position, notBelow lowerBound: Raft.Index) -> Raft.Position {
         var index = min(position.index, last.index)
         while index > max(lowerBound, base.index), let term = term(at: index), term > position.term {

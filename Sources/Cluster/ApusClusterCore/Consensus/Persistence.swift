@@ -17,7 +17,8 @@ struct Persistence: Sendable {
     private var completed: UInt64 = 0
     private var inFlight: [InFlight] = []
     private var held: [Held] = []
-    /// Messages held during the current event, whose write has no number yet.
+    /// The messages held back during the current event. They move to `held` once the event's write has been
+    /// assigned a number.
     private var fresh: [Raft.Message] = []
 
     private var hardStateChanged = false

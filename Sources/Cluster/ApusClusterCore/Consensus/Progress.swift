@@ -16,8 +16,8 @@ struct Progress: Sendable {
         /// The number of bytes that the follower has acknowledged.
         var offset = 0
         var sent = false
-        /// The number of heartbeats since the chunk was sent. Only an old chunk is resent; otherwise each
-        /// heartbeat response would trigger a duplicate.
+        /// The number of heartbeats since the chunk was sent. The chunk is resent only after two heartbeats,
+        /// because otherwise every heartbeat response would trigger a duplicate.
         var heartbeats = 0
     }
 

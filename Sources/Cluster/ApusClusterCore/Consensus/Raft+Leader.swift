@@ -17,7 +17,7 @@ struct Leadership: Sendable {
         var sent = false
     }
 
-    /// A voter change that waits for the new quorum to prove that it is reachable.
+    /// A voter change that is deferred until a quorum of the new configuration has responded to a heartbeat.
     struct PendingVoterChange: Sendable {
         var token: UInt64
         var change: Raft.Change

@@ -72,11 +72,13 @@ extension Raft {
             // The remaining voters must commit the removal. If too few of them are active, the group is
             // blocked, even if the removed voter returns.
             let remaining = configuration.voters.count - 1
-            // With this mutation, the leader acts before any follower has responded.
+            // Skip the liveness check under this test mutation, which needs the leader to act before any
+            // follower has responded.
             let isTried = mutations.contains(.changesBeforeOwnTerm)
             return isTried || activeVoters(without: member) > remaining / 2 ? nil : .quorumSilent
         case .promote(let member):
-            // A lagging voter would block commits if another voter failed.
+            // Promote only a learner that has caught up. A lagging voter would block commits if another voter
+            // failed.
             guard let progress = leadership.followers.first(where: { $0.member == member }),
                 configuration.learners.contains(member)
             else { return .notALearner }

@@ -71,7 +71,7 @@ extension Raft {
         package var configuration: Configuration
         package var stateBytes: Int
         package var offset: Int
-        /// Empty if the leader is only requesting the follower's progress.
+        /// The chunk's data, which is empty if the leader is only requesting the follower's progress.
         package var bytes: [UInt8]
         package var round: UInt64
 

@@ -50,8 +50,8 @@ extension Raft {
         log.entries(from: leadership.followers[place].next, bytesMax: settings.appendBytesMax)
     }
 
-    /// Sends an append in parallel with the leader's own write. This is safe, because it claims nothing about
-    /// the leader's disk.
+    /// Sends an append without waiting for the leader's own disk write. This is safe because the message does
+    /// not imply that the entries are durable on the leader.
     private mutating func sendAppend(_ place: Int, _ entries: [Entry]) {
         let follower = leadership.followers[place]
         let previous = Position(term: log.term(at: follower.next - 1) ?? 0, index: follower.next - 1)

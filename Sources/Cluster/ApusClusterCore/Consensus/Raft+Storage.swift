@@ -57,7 +57,8 @@ extension Raft {
         /// Creates the initial state of a new group. All initial voters must use the same state, and no other
         /// member may use it.
         ///
-        /// It is a snapshot instead of an empty log, which forces later members to receive it.
+        /// The state is stored as a snapshot at index 1, so that members that join later must receive it from
+        /// the leader.
         package init(founding voters: Configuration, state: [UInt8]) {
             hardState.term = 1
             snapshot = Snapshot(

@@ -70,8 +70,8 @@ package struct Raft: Sendable {
     package init(
         id: Member, state: PersistentState, settings: Settings = Settings(), seed: UInt64
     ) throws(Inconsistency) {
-        // Without a heartbeat per election timeout, every leader would be deposed. These values are not user
-        // input.
+        // Heartbeats must be more frequent than election timeouts, because followers would otherwise depose
+        // every leader. These values are not user input.
         precondition(settings.electionTicks > settings.heartbeatTicks && settings.heartbeatTicks > 0)
         try state.check()
         self.id = id

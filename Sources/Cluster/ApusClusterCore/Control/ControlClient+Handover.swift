@@ -38,8 +38,8 @@ extension ControlClient {
     static let endingTicks = 100
     /// The longest grace period that steps can request.
     package static let endingTicksMax = 2_400
-    /// The timeout for each stage after the grace period: writing the host's final records, and committing
-    /// the grant. The partition serves no requests during these stages.
+    /// The timeout in ticks for each stage after the grace period: writing the host's final records, and
+    /// committing the grant. The partition serves no requests during these stages.
     static let handoverTicks = 40
 
     package var isHandingOver: Bool { !handovers.isEmpty }

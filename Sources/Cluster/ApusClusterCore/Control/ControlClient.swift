@@ -77,8 +77,8 @@ package struct ControlClient: Sendable {
     /// The ticks without a successful reply after which this node considers itself cut off. This allows for
     /// an election and for timeouts at several voters.
     static let cutOffTicks = 200
-    /// The heartbeat interval. Clusters of more than `largeClusterThreshold` use a longer one to limit the
-    /// load on the voters.
+    /// The heartbeat interval in ticks. Clusters with more than `largeClusterThreshold` nodes use
+    /// `largeClusterHeartbeatTicks` instead, to limit the load on the voters.
     static let heartbeatTicks: UInt64 = 5
     static let largeClusterHeartbeatTicks: UInt64 = 20
     static let largeClusterThreshold = 64
@@ -121,7 +121,8 @@ package struct ControlClient: Sendable {
         var wasRedirected = false
     }
 
-    /// `seed` distinguishes this process's request IDs from those of earlier processes.
+    /// Creates an unregistered client. `seed` distinguishes this process's request IDs from those of earlier
+    /// processes.
     package init(registration: Registration, voters: [ControlPeer], seed: UInt64) {
         self.registration = registration
         choice = VoterChoice(voters)
@@ -361,7 +362,8 @@ package struct ControlClient: Sendable {
         }
         guard follower.version > before else { return }
         effects.append(.mapChanged)
-        // React only to newly down voters: a node with an outdated map must still try every voter.
+        // Switch away only from voters that this update declared down. The map may be outdated, so voters
+        // that were already down must still be tried.
         for voter in downVoters where !downBefore.contains(voter) {
             choice.turnAway(from: voter)
             retryAll(at: voter, &effects)

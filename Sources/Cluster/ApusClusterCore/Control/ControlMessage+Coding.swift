@@ -45,7 +45,7 @@ extension ControlRequest {
 
 extension ControlReply {
     package static let formatVersion: UInt8 = 1
-    /// The decoding limit, which exceeds the number of updates that a `MapLog` retains.
+    /// The maximum number of map updates in a decoded reply. It exceeds the number that a `MapLog` retains.
     static let updatesMax = 1 << 16
 
     package func encoded() -> [UInt8] {

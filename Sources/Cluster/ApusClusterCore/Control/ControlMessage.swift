@@ -32,7 +32,8 @@ package struct ControlRequest: Hashable, Sendable {
 /// A voter's reply to a `ControlRequest`.
 package struct ControlReply: Hashable, Sendable {
     package enum Body: Hashable, Sendable {
-        /// One outcome per command. Maps of `version` and later reflect them.
+        /// The outcome of each command, and the first map version that is guaranteed to include the commands'
+        /// changes.
         case outcomes([Outcome], version: MapVersion)
         case map([MapUpdate])
         case votersChanged

@@ -29,7 +29,7 @@ package struct ControlServer: Sendable {
         package var newLeader: NodeID?
         /// A fatal Raft error. If it is set, the process must stop (R14).
         package var fault: Raft.Fault?
-        /// Set together with `fault` if the cause is a log entry or a snapshot from a newer release.
+        /// The decoding error, if `fault` was caused by a log entry or a snapshot from a newer release.
         package var unknownFormat: WireError?
     }
 

@@ -3,7 +3,7 @@
 /// Responding to probes does not prove that the disk works, so syncs are timed by the code that waits for
 /// them. A process whose disk stalls stops sending heartbeats, and is treated as failed.
 package struct HealthMeter: Sendable {
-    /// A sync that takes this long counts as a stall, and the process stops sending heartbeats.
+    /// The sync latency at which the disk counts as stalled and the process stops sending heartbeats.
     package static let standstill = Duration.seconds(3)
     /// The latency thresholds for health levels 1 to 8.
     static let scale: [Duration] = [50, 100, 200, 300, 400, 500, 1_000, 2_000].map { .milliseconds($0) }

@@ -23,7 +23,7 @@ package struct Heartbeat: Hashable, Sendable {
     package struct Silence: Hashable, Sendable {
         package var node: NodeID
         package var incarnation: Incarnation
-        /// The ticks since its last heartbeat.
+        /// The number of ticks since the voter last received a heartbeat from this incarnation.
         package var ticks: UInt64
 
         package init(node: NodeID, incarnation: Incarnation, ticks: UInt64) {
@@ -54,7 +54,7 @@ package struct Heartbeat: Hashable, Sendable {
     package var instance: NodeIncarnation
     package var condition: Condition
     package var complaints: [Complaint]
-    /// Empty unless the sender is a voter.
+    /// The nodes whose heartbeats are overdue at the sender. Empty unless the sender is a voter.
     package var silences: [Silence]
 
     package init(

@@ -4,7 +4,7 @@ import ApusProtocol
 /// Tracks the map version in which each partition's owner last changed, so that clients can fetch incremental
 /// routing updates.
 package struct RouteIndex {
-    /// The latest map, or nil before the first.
+    /// The latest partition map, or nil if none has been published yet.
     package private(set) var map: ClusterMap?
     /// The last version in which an owner or an address changed.
     package private(set) var changed = MapVersion(rawValue: 0)

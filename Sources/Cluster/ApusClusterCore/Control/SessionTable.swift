@@ -5,10 +5,12 @@ import ApusBase
 /// Time is counted in local ticks. A paused voter does not tick, so it does not mistake its own pause for the
 /// silence of other nodes.
 struct SessionTable: Sendable {
-    /// The minimum silence that a voter reports to the other voters.
+    /// The number of ticks without a node's heartbeat after which this voter reports the node to the other
+    /// voters.
     static let reportAfterTicks: UInt64 = 10
 
-    /// A node whose health score stays at or above this for `unhealthyTicks` should not own partitions (D34).
+    /// The lowest health score that counts as unhealthy. A node that stays unhealthy for `unhealthyTicks`
+    /// should not own partitions (D34).
     static let unhealthyScore: UInt8 = 6
     static let unhealthyTicks: UInt64 = 200
 

@@ -13,7 +13,8 @@ package struct MemberView: Hashable, Sendable {
     package var meta: NodeMeta
     /// Whether the node is in the local partition map.
     package var isListed: Bool
-    /// Some or all of the nodes whose probes of this node failed. Empty while it is alive.
+    /// The nodes known to have probed this member without getting a response. Empty while the member is
+    /// alive.
     package var accusers: [NodeID]
 }
 

@@ -1,6 +1,5 @@
-/// Advisory metadata that a node includes in every gossip message.
-///
-/// It takes at most 26 bytes on the wire, out of a budget of 256.
+/// Advisory metadata that a node includes in every gossip message. The encoding takes at most 26 bytes and
+/// must stay within 256 bytes.
 package struct NodeMeta: Hashable, Sendable {
     /// The worst health score.
     package static let healthMax: UInt8 = 8

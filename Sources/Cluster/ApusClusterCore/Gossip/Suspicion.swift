@@ -11,7 +11,8 @@ struct Suspicion: Hashable, Sendable {
     /// The number of confirmations that reduces the timeout to `shortest`.
     let confirmationsWanted: Int
     private(set) var confirmations = 0
-    /// When this node sent its own final probe, which must precede marking the suspect unreachable.
+    /// The time at which this node sent its final probe, or nil if it has not yet. The suspect cannot be
+    /// marked unreachable before that probe.
     var finalProbeSentAt: Duration?
 
     init(start: Duration, clusterSize: Int, settings: SwimSettings) {

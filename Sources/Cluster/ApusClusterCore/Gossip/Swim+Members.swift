@@ -70,8 +70,9 @@ extension Swim {
         activeView += pick(size - activeView.count, from: candidates)
     }
 
-    /// Adds a new or recovered node with the probability that it would have in a fresh random view. Otherwise
-    /// no node would gossip to it.
+    /// Randomly decides whether to add a new or recovered node to the gossip targets, with the same
+    /// probability as if all targets were chosen again. The targets rarely change, so without this step no
+    /// node would gossip to the new node.
     mutating func offerToActiveView(_ node: NodeID) {
         guard clusterSize > settings.fullViewMax, !activeView.contains(node) else { return }
         let draw = Int.random(in: 0..<clusterSize, using: &random)

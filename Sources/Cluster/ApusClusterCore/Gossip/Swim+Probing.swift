@@ -22,7 +22,7 @@ extension Swim {
         var deadline: Duration
         var purpose: Purpose
         var helpers: [NodeID]?
-        /// The helpers that also got no response.
+        /// The helpers that reported that their indirect probe got no response.
         var nacks: [NodeID] = []
     }
 

@@ -29,8 +29,9 @@ extension Swim {
 
     // MARK: Applying updates
 
-    /// Applies a membership update. `fromExchange` marks an update from a full state exchange. It may be
-    /// stale, so `unreachable` is downgraded to `suspect` and the member can refute it.
+    /// Applies a membership update. `fromExchange` is true if the update is part of a full state exchange.
+    /// Such an update may be stale, so `unreachable` is downgraded to `suspect`, which gives the member time
+    /// to refute it.
     mutating func learn(_ rumour: GossipUpdate, fromExchange: Bool) {
         if rumour.node == me { return refute(against: rumour) }
         guard var member = members[rumour.node] else { return addUnlistedMember(rumour) }
@@ -171,8 +172,10 @@ extension Swim {
         }
     }
 
-    /// Broadcasts this node's own suspicion or verdict, unless no peer responds to it. In that case this node
-    /// is probably cut off, and would only force healthy nodes to refute (D25, D33).
+    /// Broadcasts that this node considers `node` suspect or unreachable.
+    ///
+    /// Nothing is sent while this node is isolated. The fault is then probably local, and the broadcast would
+    /// only force healthy nodes to refute it (D25, D33).
     private mutating func spread(_ node: NodeID) {
         guard !isIsolated, let member = members[node] else { return }
         var rumour = rumour(about: node, member)

@@ -48,8 +48,8 @@ package struct Swim: Sendable {
     var failuresSinceReply = 0
     var isLeaving = false
 
-    /// `seed` determines all random choices, and distinguishes this process's probe numbers from those of
-    /// earlier processes.
+    /// Creates a failure detector. `seed` determines all random choices, and distinguishes this process's
+    /// probe numbers from those of earlier processes.
     package init(
         _ node: NodeID, _ incarnation: Incarnation, settings: SwimSettings = SwimSettings(), seed: UInt64,
         now: Duration

@@ -15,7 +15,8 @@ package struct Backoff: Hashable, Sendable {
     /// Returns to the shortest delay.
     package mutating func reset() { failures = 0 }
 
-    /// Returns the next delay, which is between 50% and 100% of the current step.
+    /// Returns the next retry delay: a random value between 50% and 100% of a base delay that doubles with
+    /// each failure.
     package mutating func next(using random: inout some RandomNumberGenerator) -> Duration {
         let step = min(settings.longest, settings.first * (1 << min(failures, 30)))
         failures += 1

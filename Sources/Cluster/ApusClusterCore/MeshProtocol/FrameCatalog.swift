@@ -51,7 +51,7 @@ package struct FrameCatalog: Hashable, Sendable {
     /// A bit mask of the permitted lanes, indexed by kind, for the fast check on every frame.
     private var laneBits = [UInt8](repeating: 0, count: 256)
 
-    /// Throws if an entry uses a reserved or duplicate kind.
+    /// Creates a catalog. Throws if an entry uses a reserved or duplicate frame kind.
     package init(_ entries: [Entry]) throws(Conflict) {
         for entry in entries {
             guard !entry.kind.isReserved else { throw .reserved(entry) }

@@ -92,7 +92,8 @@ package struct FrameDecoder: Sendable {
     private mutating func takePayload(_ header: FrameHeader, _ input: inout UnsafeRawBufferPointer) -> Bool {
         let taken = min(header.payloadBytes - payload.count, input.count)
         guard taken > 0 else { return payload.count == header.payloadBytes }
-        // Untouched pages of a large allocation cost nothing, so an announced length alone uses no memory.
+        // Reserving the announced length is safe, because the pages of a large allocation use no physical
+        // memory until they are written.
         if payload.isEmpty { payload.reserveCapacity(header.payloadBytes) }
         payload.append(contentsOf: UnsafeRawBufferPointer(rebasing: input[..<taken]))
         input = input.dropping(taken)

@@ -42,7 +42,8 @@ package struct Handshake: Sendable {
     package var comparesClusters = true
     private var state = State.awaitingHello
 
-    /// `certificate` is the identity in the peer's certificate, or nil on a connection without TLS.
+    /// Creates a handshake. `certificate` is the identity in the peer's certificate, or nil on a connection
+    /// without TLS.
     package init(_ local: NodeIdentity, as role: Role, certificate: CertificateIdentity?) {
         self.local = local
         self.role = role

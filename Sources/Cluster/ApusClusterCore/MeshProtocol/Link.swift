@@ -33,7 +33,8 @@ struct Link: Sendable {
     /// The mesh handshake, which is created when TLS completes.
     var handshake: Handshake?
     var openedAt: Duration?
-    /// Set when another process connects with the same node ID.
+    /// The state of the check that the peer is still alive. It is nil unless another process has connected
+    /// with the peer's node ID.
     var livenessProbe: LivenessProbe?
 
     /// The state of the liveness probe that is sent when a second process claims the peer's identity.

@@ -48,8 +48,8 @@ package enum LinkCloseReason: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// Whether this occurs in healthy clusters, for example on simultaneous dials, restarts or TCP health
-    /// checks.
+    /// Whether the reason is expected in a healthy cluster, for example after simultaneous dials, restarts or
+    /// TCP health checks.
     package var isOrdinary: Bool {
         switch self {
         case .refused(let refusal), .refusedByPeer(let refusal):

@@ -57,7 +57,8 @@ struct LinkDeadlines: Hashable, Sendable {
         isPinged = false
     }
 
-    /// Suspends or resumes the idle timeout. While reading is paused, silence is not the peer's fault.
+    /// Suspends or resumes the idle timeout. The timeout does not apply while reading is paused, because no
+    /// data from the peer can arrive.
     mutating func readingPaused(_ isPaused: Bool, now: Duration) {
         isReadingPaused = isPaused
         since = now

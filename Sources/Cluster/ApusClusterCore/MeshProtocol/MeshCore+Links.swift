@@ -92,8 +92,8 @@ extension MeshCore {
         return rival.isDialler == (identity.node < peer.node)
     }
 
-    /// Pings the existing connection after a duplicate dial. The peer may have lost it without this side
-    /// noticing.
+    /// Pings the existing connection after a peer has dialled a duplicate. The new dial suggests that the
+    /// existing connection is half-open.
     private mutating func probe(_ peer: MeshPeer, _ now: Duration) {
         if let id = table[LinkKey(node: peer.node, lane: peer.lane)] { probe(id, now) }
     }

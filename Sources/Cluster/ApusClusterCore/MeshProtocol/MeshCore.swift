@@ -52,7 +52,8 @@ package struct MeshCore: Sendable {
     var targets: [NodeID: Target] = [:]
     var handshakes = 0
     var effects: [MeshEffect] = []
-    /// Links that ended since the last event; their next attempts are not scheduled yet.
+    /// The links that closed during the current event. `finishEvent` reports them and schedules their
+    /// reconnection.
     var failures: [Failure] = []
     var mayDial = false
     private(set) var isStopping = false

@@ -65,7 +65,8 @@ package struct OutgoingQueue: Sendable {
     /// Appends a frame unless the queue is full.
     package mutating func offer(_ frame: Frame) -> Offer {
         let bytes = frame.byteCount
-        // A busy queue may never be empty, so accept a large frame at the low watermark.
+        // Accept an oversized frame once the queue is at or below its low watermark. Waiting for an empty
+        // queue could starve the frame on a busy connection.
         let fits =
             bytes > Frame.bytesMax ? pendingBytes <= limits.lowBytes : pendingBytes + bytes <= limits.bytesMax
         guard isEmpty || fits && pendingFrames < limits.framesMax else { return .full }

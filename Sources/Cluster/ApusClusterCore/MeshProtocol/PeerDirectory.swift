@@ -13,7 +13,7 @@ package struct PeerDirectory: Sendable {
     }
 
     private var records: [NodeID: Record] = [:]
-    /// The nodes in the latest map. `highest` is the largest node ID known to be assigned.
+    /// The IDs of the nodes in the latest partition map.
     private var members: Set<NodeID> = []
     private var highest = NodeID(rawValue: 0)
 

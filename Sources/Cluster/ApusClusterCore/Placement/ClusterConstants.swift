@@ -28,7 +28,7 @@ package struct FormatVersions: Hashable, Sendable {
 
     package var hasAccess: Bool { map >= Self.mapWithAccess }
 
-    /// The lower of the two versions.
+    /// The effective format version, which is the lower of the journal and map versions.
     package var version: FormatVersion { FormatVersion(rawValue: min(journal, map)) }
 
     package init(_ version: FormatVersion) { self.init(journal: version.rawValue, map: version.rawValue) }

@@ -10,8 +10,8 @@ extension Command {
         switch self {
         case .register(let registration):
             if let claimed = registration.node { return claimed == sender }
-            // An admitting member registers a new node on its behalf. R15 rejects that once the node has
-            // started.
+            // A member that admits a new node registers it on its behalf, with incarnation 0. Once that node
+            // has started, such a registration is rejected as a rolled-back disk (R15).
             return registration.lastIncarnation.rawValue == 0
                 || map.node(with: registration.store)?.id == sender
         case .confirm(let instance): return instance.node == sender

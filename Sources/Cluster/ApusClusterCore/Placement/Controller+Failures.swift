@@ -28,7 +28,8 @@ extension Controller {
         package init() {}
     }
 
-    /// Returns the commands that declare nodes down, and the nodes that the circuit breaker spares.
+    /// Returns the commands that declare failed nodes down, and the failed nodes that stay up because the
+    /// circuit breaker has tripped.
     mutating func failures(
         _ map: ClusterMap, _ group: Group, _ evidence: [NodeID: Evidence]
     ) -> (commands: [Command], spared: [NodeID]) {

@@ -64,7 +64,7 @@ package struct Controller: Sendable {
     private(set) var now: UInt64 = 0
     /// Each node's uptime history during this leadership.
     var uptimes: [NodeID: NodeUptime] = [:]
-    /// The partitions with a pending proposal. A partition gets no new proposal until its revision changes or
+    /// The pending proposal of each partition. A partition gets no new proposal until its revision changes or
     /// the pending proposal times out.
     private var pending: [PartitionID: (revision: Revision, until: UInt64)] = [:]
     /// The handovers that were requested, with the partition's revision and the tick of the request.
@@ -72,7 +72,8 @@ package struct Controller: Sendable {
     private var pendingTargets: (version: MapVersion, until: UInt64)?
     private var nextPlanAt: UInt64 = 0
     private var knownUnfit: Set<NodeID> = []
-    /// The map version and hints of the last plan, if it was empty.
+    /// The inputs of the last plan if that plan was empty, and otherwise nil. Planning is skipped until these
+    /// inputs change.
     private var idle: (version: MapVersion, hints: Planner.Hints)?
     var pendingRecord: (revision: Revision, until: UInt64)?
     var pendingChange: (group: Group, until: UInt64)?

@@ -11,8 +11,8 @@ struct FairShares {
     /// The replication factor, limited by the number of usable nodes.
     let copiesPerPartition: Int
 
-    /// `weights` and `zones` are indexed by node. A node with weight 0 gets no replicas, and zones are
-    /// numbered from 0.
+    /// Computes the shares. `weights` and `zones` are indexed by node. A node with weight 0 gets no replicas,
+    /// and zones are numbered from 0.
     init(weights: [Double], zones: [Int], partitions: Int, replicationFactor: Int) {
         let zoneCount = (zones.max() ?? -1) + 1
         var nodesByZone = Array(repeating: [Int](), count: zoneCount)

@@ -31,7 +31,7 @@ package struct FormatStatus: Hashable, Sendable {
         self.requested = requested
     }
 
-    /// The payload of a status frame.
+    /// Encodes the status as the payload of a format status frame.
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 32)
         writer.byte(Self.version)

@@ -106,8 +106,8 @@ package struct FormatUpgrade: Sendable {
         peers[node]?.status = status
     }
 
-    /// Advances time by one tick.
-    /// - Parameter link: returns the current connection to a member, if there is one.
+    /// Advances time by one tick, and returns the effects to perform. `link` returns the current connection
+    /// to a member, or nil if there is none.
     package mutating func tick(_ map: ClusterMap, isLeader: Bool, link: (NodeID) -> Link?) -> [Effect] {
         now += 1
         var connected: [NodeID: Peer] = [:]

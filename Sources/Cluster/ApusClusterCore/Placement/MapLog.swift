@@ -16,7 +16,8 @@ package struct MapLog: Hashable, Sendable {
             deltas.removeAll()
             changeCount = 0
         case .delta(let delta):
-            // Older deltas are useless after a gap.
+            // If a version is missing, discard the older deltas, because they can no longer bring a node up
+            // to date.
             if let last = deltas.last, last.to != delta.from {
                 deltas.removeAll()
                 changeCount = 0

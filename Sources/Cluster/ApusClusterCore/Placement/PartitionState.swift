@@ -7,7 +7,7 @@ package struct PartitionState: Hashable, Sendable {
 
     /// The generation of ownership; 0 before the first grant.
     package internal(set) var epoch = Epoch(rawValue: 0)
-    /// Counts every change of this entry.
+    /// A counter that is incremented on every change to this entry.
     package internal(set) var revision = Revision(rawValue: 0)
     /// The incarnation that may append in this epoch. It is nil from the time the owner restarts, loses its
     /// disk or is declared down until the next grant.

@@ -1,8 +1,9 @@
 import ApusBase
 
 extension Placement {
-    /// Moves replicas to underloaded nodes up to their fair share, and off overloaded nodes down to their
-    /// upper bound. It terminates because every move improves the balance.
+    /// Rebalances replicas. Underloaded nodes receive replicas until they reach their fair share, and
+    /// overloaded nodes give up replicas until they are within their upper bound. The loops terminate because
+    /// every move improves the balance.
     mutating func balanceReplicas() {
         var held = replicasByNode()
         for node in load.indices where acceptsReplicas[node] {
@@ -50,10 +51,12 @@ extension Placement {
         return held
     }
 
-    /// Moves the cheapest replica between two nodes, without worsening the zone distribution.
+    /// Moves one replica between two nodes without worsening the zone distribution, and returns whether a
+    /// replica was moved.
     ///
-    /// It prefers the least scatter, then followers over owners, and breaks ties by hash. The scatter width
-    /// may be exceeded only if `widening` is true.
+    /// It picks the replica that exceeds the scatter width (`Planner.Limits.scatterWidthMax`) the least,
+    /// prefers followers over owners, and breaks ties by hash. The scatter width may be exceeded only if
+    /// `widening` is true.
     private mutating func moveReplica(from: Int, to: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
         var best: (place: Int, cost: (Int, Int, UInt64))?
         let id = map.nodes[to].id.rawValue

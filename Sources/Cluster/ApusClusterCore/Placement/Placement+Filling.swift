@@ -34,7 +34,8 @@ extension Placement {
         var isOverloaded: Bool
         var lacksReplica: Bool
         var hasFairShare: Bool
-        /// The node's relative load if it already has its share. Otherwise 0, so that the ring order decides.
+        /// The node's load relative to its fair share. It is 0 for a node below its share, so that such nodes
+        /// are ranked by ring order.
         var overload: Double
 
         static func < (a: Self, b: Self) -> Bool {

@@ -25,8 +25,7 @@ struct Placement {
     private(set) var isSettled: [Bool]
     /// Whether each partition is offline, which excludes it from planning.
     let isFrozen: [Bool]
-    /// The number of replicas on each node. `owned` counts each node's owned partitions, and `shared` counts
-    /// the partitions that each pair of nodes has in common.
+    /// The number of replicas assigned to each node.
     private(set) var load: [Int]
     private(set) var owned: [Int]
     private var shared: [[Int: Int]]

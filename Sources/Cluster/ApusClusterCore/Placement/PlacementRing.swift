@@ -9,7 +9,7 @@ struct PlacementRing {
     private var points: [(hash: UInt64, node: Int)] = []
     private let partitionCount: Int
 
-    /// `weights` is parallel to `nodes`. A node with weight 0 has no points.
+    /// Creates a ring in which `weights[i]` is the weight of `nodes[i]`. A node with weight 0 has no points.
     init(_ ring: HashRing, nodes: [NodeID], weights: [Double]) {
         partitionCount = ring.partitionCount
         let total = weights.reduce(0, +)

@@ -43,8 +43,8 @@ package struct Planner: Sendable {
         package var awaited: Set<NodeID> = []
         /// The nodes that should not own partitions, because they have only just returned or are unfit.
         package var withoutOwnership: Set<NodeID> = []
-        /// The subset of `withoutOwnership` that reports being unhealthy or shutting down. Even a node that
-        /// has just returned is a better owner.
+        /// The subset of `withoutOwnership` that reports being unhealthy or shutting down. Ownership moves
+        /// off these nodes even if the only alternative is a node that has just restarted.
         package var unfit: Set<NodeID> = []
 
         package init() {}
@@ -89,7 +89,7 @@ package struct Plan: Hashable, Sendable {
     }
 }
 
-/// One step of one partition towards its targets.
+/// A single change that moves a partition's replicas or ownership toward its target nodes.
 package struct Move: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         case addLearner(ReplicaID)

@@ -41,7 +41,7 @@ extension ClusterMap {
         return candidates(for: partition, reports: reports, excluding: excluded, owned: ownedCounts())
     }
 
-    /// How many partitions each node owns.
+    /// Returns the number of partitions that each node owns.
     func ownedCounts() -> [NodeID: Int] {
         partitions.reduce(into: [:]) { counts, partition in
             if let owner = partition.owner { counts[owner.node, default: 0] += 1 }

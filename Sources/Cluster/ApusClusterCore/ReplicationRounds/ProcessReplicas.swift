@@ -15,8 +15,8 @@ package struct ProcessReplicas: Sendable {
     private let timeOf: @Sendable (LogRecord) -> UInt64
     private var configurations: [PartitionID: PartitionConfiguration] = [:]
 
-    /// `replicas` and `times` have one element per partition, in order. `times` contains the latest record
-    /// time in each log.
+    /// Creates the collection from the recovered replicas. `replicas` and `times` are indexed by partition,
+    /// and `times` contains the latest record time in each log.
     package init(
         _ replicas: [Replica], of me: NodeIncarnation, times: [UInt64],
         timeOf: @escaping @Sendable (LogRecord) -> UInt64
@@ -90,7 +90,8 @@ package struct ProcessReplicas: Sendable {
         }
         for (request, outcome) in zip(requests, outcomes) {
             switch outcome {
-            // These rejections are permanent: the requested incarnation was up, and cannot come up again.
+            // These rejections are permanent, because they mean that the incarnation in the request has
+            // ended.
             case .refused(.staleIncarnation), .refused(.notUp):
                 replication.handle(.changeRefused(request), of: request.partition, now: now)
             default: break

@@ -7,7 +7,7 @@ package struct ReplicaRound: Sendable {
     struct Action: Sendable {
         var partition: PartitionID
         var effect: ReplicaEffect
-        /// The epoch that this process owns.
+        /// The epoch in which this process owns the partition, or nil if it is not the owner.
         var owned: Epoch?
         /// The latest record time in the partition.
         var time: UInt64

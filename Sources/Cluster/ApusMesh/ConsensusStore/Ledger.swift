@@ -1,7 +1,7 @@
 import ApusBase
 import ApusClusterCore
 
-/// A Raft write, encoded as the rows that are stored and that the seal covers.
+/// A Raft write, encoded as database rows. The `Seal` hashes these encoded bytes.
 struct RecordedWrite {
     var hardState: [UInt8]?
     var snapshot: [UInt8]?

@@ -1,6 +1,6 @@
 import ApusProtocol
 
-/// The errors of `/cluster`.
+/// The errors that the `/cluster` endpoints return.
 extension ActorError {
     static func notAdmitted(_ sentence: String) -> ActorError {
         ActorError(.notAdmitted, sentence)

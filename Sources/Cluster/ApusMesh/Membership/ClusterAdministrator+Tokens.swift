@@ -54,7 +54,7 @@ extension ClusterAdministrator {
         return stride(from: 0, to: 64, by: 2).map { (digits[$0] ?? 0) << 4 | (digits[$0 + 1] ?? 0) }
     }
 
-    /// ISO 8601 with milliseconds, UTC.
+    /// Formats a time as ISO 8601 in UTC, with milliseconds.
     static func text(_ time: Timestamp) -> String {
         Date(timeIntervalSince1970: Double(time.rawValue) / 1e6)
             .formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))

@@ -27,8 +27,8 @@ package final class ClusterAdministrator: ClusterAdministration {
         var lastWaiterID: UInt64 = 0
     }
 
-    /// `mapTimeout` limits how long a bootstrap or join response waits for the node's first map, which
-    /// subsequent commands need.
+    /// Creates an administrator. `mapTimeout` limits how long the response to a bootstrap or join waits for
+    /// the node's first map, which subsequent commands need.
     package init(
         directory: MemberDirectory, profile: NodeProfile, caller: some SeedCaller,
         mapTimeout: Duration = .seconds(5), clock: @escaping @Sendable () -> Timestamp
@@ -192,7 +192,8 @@ package final class ClusterAdministrator: ClusterAdministration {
     private func initialize(_ wanted: ClusterRequest.Initialize) throws(ActorError) {
         var founding = BootstrapOptions()
         founding.partitions = wanted.partitions ?? founding.partitions
-        // `found` reports an unreadable restore.
+        // Start from the settings of a staged backup, if there is one. Read errors are ignored here, because
+        // the bootstrap below reports them.
         if let restored = try? StagedBackup(directory: directory.path).origin()?.settings {
             founding.settings = founding.settings.applying(try Self.read(Payload(restored)))
             founding.settings.inSyncMin = min(founding.settings.inSyncMin, wanted.replicationFactor ?? .max)

@@ -4,30 +4,30 @@ import ApusProtocol
 import ApusStorage
 import Foundation
 
-/// Assembles the data of a new cluster from the directories that survive a lost majority. It locks those
-/// directories, and does not change them.
+/// Builds the data for a new cluster from the surviving data directories of a cluster that has permanently
+/// lost a majority of its voters. It locks those directories, and does not change them.
 ///
 /// The result is a staged backup. Bootstrapping from it creates a new certificate authority, so members of
 /// the old cluster cannot connect.
 package struct ClusterRecovery: Sendable {
-    /// The quality of the best copy of a partition.
+    /// How complete the best surviving replica of a partition is.
     package enum Condition: Sendable, CaseIterable {
-        /// In sync according to the newest surviving map.
+        /// The replica was in sync according to the newest surviving map.
         case complete
-        /// Possibly without some acknowledged records.
+        /// The replica may be missing acknowledged records.
         case stale
         case missing
     }
 
-    /// The best copy of a partition.
+    /// The surviving replica from which a partition will be recovered, and its condition.
     package struct Choice: Sendable {
         package var condition: Condition
         package var replica: OfflineReplica?
     }
 
-    /// One choice for each partition, in order.
+    /// The chosen replicas, indexed by partition.
     package private(set) var choices: [Choice] = []
-    /// The damage that was found. Damaged files are not used.
+    /// Messages about damaged or missing files, for the operator. Damaged files are not used.
     package private(set) var warnings: [String] = []
     private var origin: StagedBackup.Origin?
     private var accessTokens: [UInt8]?
@@ -39,7 +39,8 @@ package struct ClusterRecovery: Sendable {
         var sources: [StoreExamination] = []
         for directory in directories { sources.append(try examine(directory)) }
         if let map {
-            // Clusters that were restored from each other share their ID, but no disks.
+            // A cluster that was restored from a backup has the same ID as the original cluster, so compare
+            // store IDs to verify that all directories belong to one of them.
             for (directory, source) in zip(directories, sources) {
                 guard let identity = source.identity, map[identity.node]?.store != identity.store else {
                     continue
@@ -104,12 +105,14 @@ package struct ClusterRecovery: Sendable {
         if let other, map.map({ $0.version < other.version }) ?? true { map = other }
     }
 
-    /// Includes uncommitted entries. That is safe, because an owner already waits for a replica when it
-    /// proposes to add it to the in-sync set (R3).
+    /// Rebuilds the partition map from a member's Raft log. Returns nil if the member has no Raft state.
+    ///
+    /// Uncommitted entries are applied too. That is safe, because commits wait for a replica as soon as the
+    /// owner proposes adding it to the in-sync set (R3).
     private static func replayControlLog(
         in directory: String, of identity: StoreIdentity
     ) throws -> ClusterMap? {
-        // Opening the log writes to it.
+        // Work on a temporary copy, because opening the store modifies its files.
         let copy = NSTemporaryDirectory() + "apus-control-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: copy) }
         try FileManager.default.copyItem(atPath: MemberFiles(directory).control, toPath: copy)
@@ -145,8 +148,8 @@ package struct ClusterRecovery: Sendable {
             replica: (inSync.isEmpty ? others : inSync).max {
                 ($0.end.epoch, $0.end.position) < ($1.end.epoch, $1.end.position)
             })
-        // A backup has no epochs, but only committed records. If it is ahead of an in-sync replica, the
-        // cluster continued without the survivors.
+        // A backup has no epochs, so compare times and positions. It contains only committed records: if it
+        // is ahead of an in-sync replica, the cluster kept running after that replica stopped.
         for backup in restored {
             if let end = choice.replica?.end,
                 (end.time, end.position) >= (backup.end.time, backup.end.position)

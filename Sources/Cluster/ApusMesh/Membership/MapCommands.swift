@@ -156,7 +156,8 @@ struct MapCommands: Sendable {
             let sentence: String
             switch try make(try await map()) {
             case .done(let sentence):
-                // An unconfirmed map does not prove that the change is unnecessary.
+                // Without contact with a majority, the local map may be outdated, so it cannot prove that the
+                // change has already been made.
                 guard await control.timeWithoutMajority() == nil else { throw .unknownOutcome }
                 return DoneDocument(message: sentence)
             case .propose(let made, let text): (command, sentence) = (made, text)

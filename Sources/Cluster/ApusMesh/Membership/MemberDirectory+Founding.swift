@@ -161,7 +161,8 @@ extension MemberDirectory {
             state.membership = membership
             state.authority = authority
         }
-        // The draft is ignored once `member` exists, and the next startup retries the removal.
+        // A failure is harmless: the draft file is ignored once `member` exists, and the next startup retries
+        // the removal.
         try? files.removeDraft()
     }
 }

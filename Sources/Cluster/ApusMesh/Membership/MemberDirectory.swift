@@ -104,7 +104,8 @@ package final class MemberDirectory: Sendable {
 
     var tokens: JoinTokenTable { state.withLock { $0.tokens } }
 
-    /// The authority. A saved key takes effect without a restart, which could cost the cluster its majority.
+    /// The cluster's certificate authority, or nil if this node lacks its key. A key file that an operator
+    /// has added is loaded on access, because restarting the node could leave the cluster without a majority.
     var authority: ClusterAuthority? {
         state.withLock { state in
             let files = MemberFiles(path)
@@ -117,7 +118,8 @@ package final class MemberDirectory: Sendable {
 }
 
 extension ClusterMap {
-    /// How long to wait for the controller to add voters before the warning appears.
+    /// How long nodes must be up before `onlyVoterWarning` counts them. The delay gives the controller time
+    /// to add voters.
     private static let voterWarningDelay = Duration.seconds(60)
 
     /// Returns a warning if a cluster of several nodes has only one voter.

@@ -52,7 +52,7 @@ package struct UnattendedJoin: Sendable {
             if administrator.directory.membership != nil { return nil }
             if let text = try? String(contentsOfFile: tokenFile, encoding: .utf8) {
                 let word = text.trimmingCharacters(in: .whitespacesAndNewlines)
-                // A file that is being written is empty at first.
+                // Keep waiting if the file is empty, because it may still be being written.
                 if !word.isEmpty {
                     do throws(CertificateError) { return try JoinToken(text: word) } catch {
                         throw MembershipError.invalid("\(tokenFile): \(error)")

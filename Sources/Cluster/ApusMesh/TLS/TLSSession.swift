@@ -6,7 +6,8 @@ package final class TLSSession {
     package enum Progress {
         case waiting
         case done
-        /// The cause is in the thread's OpenSSL error queue and the verification result of `handle`.
+        /// The handshake failed. The cause is in the thread's OpenSSL error queue and the verification result
+        /// of `handle`.
         case failed
     }
 
@@ -50,7 +51,7 @@ package final class TLSSession {
         case bytes(Int)
         case nothing
         case closed
-        /// See `Progress.failed`.
+        /// Decryption failed. The cause is in the thread's OpenSSL error queue.
         case failed
     }
 
@@ -65,7 +66,7 @@ package final class TLSSession {
         return isWaiting(count) ? .nothing : .failed
     }
 
-    /// Encrypts all of the bytes, in records of 16 KiB.
+    /// Encrypts all of the bytes into TLS records of up to 16 KiB, and returns whether it succeeded.
     package func write(_ bytes: UnsafeRawBufferPointer) -> Bool {
         clearErrors()
         return SSL_write(handle, bytes.baseAddress, Int32(bytes.count)) == Int32(bytes.count)

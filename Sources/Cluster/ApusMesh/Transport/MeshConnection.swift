@@ -11,7 +11,7 @@ final class MeshConnection {
 
     /// The link ID, which is set once `MeshCore` has accepted the connection.
     var id = LinkID(rawValue: 0)
-    /// Released when the socket has closed, which breaks the reference cycle.
+    /// The owning transport. It is set to nil when the socket has closed, which breaks the reference cycle.
     private var transport: MeshTransport?
     private var socket: TCPSocket?
     private let buffers: SharedBuffers
@@ -22,7 +22,7 @@ final class MeshConnection {
     /// Whether the connection is in the transport's flush list.
     var isFlushScheduled = false
 
-    /// - Parameter context: nil for a connection without TLS.
+    /// Creates a connection with an unconnected socket. Pass nil for `context` to disable TLS.
     init(
         of transport: MeshTransport, context: TLSContext?, isDialler: Bool, buffers: SharedBuffers
     ) throws(CertificateError) {

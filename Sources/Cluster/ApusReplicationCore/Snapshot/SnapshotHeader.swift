@@ -28,7 +28,7 @@ package struct SnapshotHeader: Hashable, Sendable {
     /// The size of each chunk. The last chunk may be smaller.
     package var chunkBytes: Int
 
-    /// `epochs` must be in ascending order. Epochs that start after `mark` are omitted.
+    /// Creates a header. `epochs` must be in ascending order. Epochs that start after `mark` are omitted.
     package init(
         id: UInt64, partition: PartitionID, epoch: Epoch, mark: LogMark, time: UInt64, epochs: [EpochStart],
         tableFormat: UInt32, byteCount: Int, chunkBytes: Int
@@ -133,7 +133,7 @@ package struct SnapshotHash: Hashable, Sendable {
 package struct SnapshotChunk: Hashable, Sendable {
     /// The zero-based chunk number.
     package var index: Int
-    /// `SnapshotHash` after these bytes.
+    /// The running `SnapshotHash` of the header and all chunks up to and including this chunk.
     package var hash: UInt64
     package var bytes: [UInt8]
 

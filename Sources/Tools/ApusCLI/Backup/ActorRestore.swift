@@ -116,7 +116,8 @@ struct ActorRestore {
                 do {
                     _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
                 } catch {
-                    // If the node rejects the head, nothing has been replaced.
+                    // If the node rejected the first chunk, no data has been replaced, so release the actor
+                    // and discard the saved image.
                     if number == 0, isNew, case .refused(let refusal) = error, refusal.is(.notRestorable) {
                         if !staysParked { _ = try? await steer(.release) }
                         try await replaced.discardLast()
@@ -191,7 +192,8 @@ struct ActorRestore {
             try await replaced.keep(ActorImage(), isUndo: isUndo, staysParked: false)
             return (false, true)
         }
-        // The marker file is stale if an operator has released the actor manually.
+        // Resume an unfinished restore only if the actor is still parked by a restore. If an operator has
+        // released the actor since, the marker file is stale.
         let isOwn = [Self.parkingReason, Steering.halfRestored, Steering.restored].contains {
             parked.detail.contains($0)
         }
@@ -201,12 +203,13 @@ struct ActorRestore {
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
         do throws(OperatorFailure) {
             let image = try await currentImage()
-            // Do not replace an image that `--undo` could not restore.
+            // Fail now if the current image is too large for `--undo` to restore later.
             _ = try Self.pieces(of: image)
             try check(image)
             try await replaced.keep(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
-            // An interrupted restore from another folder has already saved the image there.
+            // If the actor is partly restored, an interrupted restore that used another backup folder has
+            // already saved the original image there.
             if case .refused(let refusal) = error, refusal.is(.halfRestored) { return (false, false) }
             if parked.changed { _ = try? await steer(.release) }
             throw error
@@ -218,7 +221,8 @@ struct ActorRestore {
         let steering = Steering(command, by: person)
         let json = try await node.perform(
             .steer(steering), on: address, onceWithin: NodeConnection.responseTimeout)
-        // A command without a route is sent as an action, whose output is wrapped.
+        // A command that has no HTTP route is sent as an action, which returns its result under the `output`
+        // key.
         return try node.decode(from: Payload(json)["output"]?.bytes ?? json)
     }
 }

@@ -8,7 +8,8 @@ extension BackupFolder {
         RestorePoint(folder: self, name: name, manifest: try await manifest(name))
     }
 
-    /// The continuous backups whose names have this prefix, the oldest first.
+    /// Returns the continuous backups, oldest first. If `cluster` is given, only backups whose names start
+    /// with it are included.
     func catalogs(of cluster: String? = nil) async throws -> [Catalog] {
         try await Timeline.all(in: store).filter { $0.name.hasPrefix(cluster?.lowercased() ?? "") }
             .mapConcurrently { try await Catalog($0) }.sorted { $0.startedAt < $1.startedAt }

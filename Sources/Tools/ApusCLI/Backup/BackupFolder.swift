@@ -21,7 +21,7 @@ struct BackupFolder: Sendable {
 
     // MARK: Finding backups
 
-    /// The names of the backups, the oldest first.
+    /// Returns the names of the backups, oldest first.
     func names() async throws(OperatorFailure) -> [String] {
         try await store.list("").keys.filter { $0.hasSuffix("Z.json") }.map { String($0.dropLast(5)) }
             .sorted()
@@ -33,7 +33,7 @@ struct BackupFolder: Sendable {
         return try BackupManifest.decode(bytes, path: store.path(file))
     }
 
-    /// All backups, the oldest first.
+    /// Returns all backups, oldest first.
     func backups() async throws(OperatorFailure) -> [Entry] {
         var entries: [Entry] = []
         for name in try await names() {
@@ -80,7 +80,8 @@ struct BackupFolder: Sendable {
         return name
     }
 
-    /// The time at which a backup finished, rounded down to a second, or the time of a continuous backup.
+    /// Parses the time in a backup's name. For a snapshot backup, this is its completion time, rounded down
+    /// to a second.
     static func time(of name: String) -> Date? {
         RestorePoint.time(name).map { Date(timeIntervalSince1970: Double($0) / 1e6) }
     }

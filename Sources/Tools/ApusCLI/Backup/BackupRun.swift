@@ -57,7 +57,8 @@ final class BackupRun: Sendable {
         }
     }
 
-    /// - Parameter isTemporary: whether the copy is discarded, so that nodes must not count it as a backup.
+    /// Runs the backup. If `isTemporary` is true, the caller will discard the result, so the nodes do not
+    /// record it as a completed backup.
     func run(isTemporary: Bool = false) async throws -> Outcome {
         try await folder.store.create()
         // Access the store first, so that a wrong bucket or key fails before any node pauses its messages.
@@ -77,7 +78,8 @@ final class BackupRun: Sendable {
                 throw OperatorFailure.ended(
                     "\(cut.unavailable.count) partitions are unavailable at the moment")
             }
-            // Nodes of earlier releases have no leases, and expire a backup that sends no other request.
+            // Send a keep-alive request every 20 s for nodes of earlier releases, which have no leases and
+            // abort a backup after a period without requests.
             let reminder = Task { [nodes, session] in
                 while (try? await Task.sleep(for: .seconds(20))) != nil {
                     for node in nodes { _ = try? await node.send(.POST, "/backup/flow", session) }
@@ -94,7 +96,8 @@ final class BackupRun: Sendable {
         }
     }
 
-    /// Releases the nodes. `word` is `done` after a complete backup.
+    /// Releases the backup locks on the nodes. `word` is the endpoint to call: `done` after a complete
+    /// backup, and `end` otherwise.
     private func end(_ word: String = "end") async {
         let held = held.withLock { held in
             defer { held = [] }
@@ -178,7 +181,8 @@ final class BackupRun: Sendable {
 
     // MARK: Copying
 
-    /// Returns `nil` if all nodes run a release that cannot export tokens.
+    /// Fetches the cluster's encoded access tokens. Returns `nil` if all nodes run a release that cannot
+    /// export them.
     private func accessTokens() async throws(OperatorFailure) -> Data? {
         for node in nodes {
             do { return Data(try await node.send(.POST, "/backup/tokens")) } catch {
@@ -202,7 +206,8 @@ final class BackupRun: Sendable {
             let file = try await download(source, pieceBytes: cut.pieceBytes, since: start)
             return try await folder.archive.save(source.part, from: file, after: base, existing: existing)
         }
-        // This fails if another backup has taken over, whose snapshots could have been mixed into the files.
+        // Verify that this backup still holds every node's lock. If another backup has taken over, the
+        // downloaded files could mix data from both snapshots.
         for node in nodes {
             do throws(OperatorFailure) { _ = try await node.send(.POST, "/backup/flow", session) } catch {
                 if case .refused = error { throw error }

@@ -14,7 +14,7 @@ struct ImageMessages {
     private let queued: [QueuedMessage]
     private let history: [HistoryEntry]
     private let run: RunRecord?
-    /// A restore of this image replaces the messages up to this number.
+    /// The highest message number that a restore of this image replaces.
     private let lastNumber: UInt64
 
     init(_ image: ActorImage) {

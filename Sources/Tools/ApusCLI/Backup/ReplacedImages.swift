@@ -3,9 +3,11 @@ import ApusBase
 import ApusStorage
 import Foundation
 
-/// The images of one actor that restores have replaced, as numbered, immutable files in `replaced/`.
+/// Stores the data that each restore of one actor overwrote, so that `--undo` can revert the restore. The
+/// images are numbered, immutable files in the backup folder's `replaced/` directory.
 struct ReplacedImages {
-    /// Marks a restore that saved the old image but did not finish. A retry must not save the partial result.
+    /// A marker for a restore that saved the actor's previous image but did not finish. It prevents a retry
+    /// from saving the partly restored actor as the image for `--undo`.
     struct Unfinished: Codable {
         /// For an undo, the number of the image being restored.
         var undoes: Int?

@@ -8,7 +8,7 @@ import Foundation
 struct RestorePoint: Sendable {
     let folder: BackupFolder
     let name: String
-    /// For a continuous backup, the manifest lists no parts.
+    /// The backup's manifest. For a continuous backup, it lists no partition files.
     let manifest: BackupManifest
     var continuous: (catalog: Catalog, time: UInt64)?
 
@@ -45,7 +45,8 @@ struct RestorePoint: Sendable {
 
     /// Parses a time into microseconds since 1970. Omitted fields are zero, and the default zone is UTC.
     static func time(_ text: String) -> UInt64? {
-        // Backup names separate the fields with hyphens. In other times, a hyphen starts the offset.
+        // Backup names separate hours, minutes and seconds with hyphens. In a time that contains colons, a
+        // hyphen starts the UTC offset instead.
         let mark = text.contains(":") ? ":" : "-"
         let clock = #"[T ](\d\d)(?:\#(mark)(\d\d)(?:\#(mark)(\d\d)(?:[.,](\d+))?)?)?"#
         let pattern = #"(\d{4}-\d\d-\d\d)(?:\#(clock)(?: ?([+-])([01]\d)(?::?([0-5]\d))?)?)? ?(?:Z|UTC)?"#

@@ -44,7 +44,8 @@ struct ActorSelection: ParsableArguments {
         var status: String?
     }
 
-    /// Lists all selected actors before a command changes any, so that it cannot reach actors created later.
+    /// Returns all selected actors. Commands fetch the whole list before they change any actor, so that
+    /// actors created in the meantime are not affected.
     func targets(at node: NodeConnection, usual: [String]) async throws -> [Target] {
         if let address = try only {
             let run = try node.decode(ActorDocument.self, from: await node.perform(.describe, on: address))

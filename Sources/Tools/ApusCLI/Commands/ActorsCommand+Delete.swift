@@ -73,12 +73,12 @@ extension ActorsCommand {
     }
 }
 
-/// Deletes actors, or finds out whether they would be deleted.
+/// Deletes the selected actors or, in a preview, predicts the outcome for each actor.
 private struct ActorDeletion: Sendable {
     enum Outcome: Sendable {
         case deleted(status: String)
         case kept
-        /// The actor was deleted by someone else, or has changed since it was listed.
+        /// The actor has been deleted or modified since it was listed.
         case changed
         case rejected(String)
     }
@@ -104,7 +104,8 @@ private struct ActorDeletion: Sendable {
         } catch .refused(let error)
             where [.upgradePending, .methodNotAllowed, .routeNotFound].contains(error.typedCode)
         {
-            // Below format version 4, the condition can be checked only in a separate request.
+            // Below format version 4, nodes have no conditional delete. Check the condition first, and then
+            // delete the actor in a separate request.
             let outcome = try await check(target)
             if case .deleted = outcome {
                 _ = try await node.perform(.destroy, on: target.address, key: UUID().uuidString)
@@ -142,7 +143,7 @@ private struct ActorDeletion: Sendable {
 
 /// Prints a line for each actor, and a summary.
 private struct DeletionReport {
-    /// A preview in text form names at most this many actors.
+    /// The maximum number of actors listed in a text preview.
     private static let previewedMax = 20
 
     let isPreview: Bool

@@ -153,7 +153,7 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
 
-        /// Lists each period that can be restored.
+        /// Returns a table of the time ranges that can be restored from the continuous backups.
         private static func periods(of catalogs: [Catalog]) -> TextTable {
             var table = TextTable([("CONTINUOUS FROM", .left), ("UNTIL", .left), ("CLUSTER", .left)])
             for catalog in catalogs {
@@ -238,7 +238,8 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             try await Self.performAsync {
                 let folder = try s3.folder(at: folder)
-                // From here on, a failure must prevent a node from starting with an empty directory.
+                // Mark the directory as a restore target first. If the restore then fails, a node refuses to
+                // start there instead of starting with no data.
                 do throws(StoreError) { _ = try StagedBackup(directory: data).makeDownloadDirectory() } catch
                 {
                     throw OperatorFailure.ended("\(error)")
@@ -287,7 +288,7 @@ struct BackupTime: ParsableArguments {
     var at: String?
 }
 
-/// Chooses among the clusters that have backups in one folder.
+/// The `--cluster` option, which selects a cluster if a folder contains backups of several clusters.
 struct BackupCluster: ParsableArguments {
     @Option(
         help: ArgumentHelp(

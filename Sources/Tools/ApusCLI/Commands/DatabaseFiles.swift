@@ -50,7 +50,7 @@ extension ActorsCommand {
     }
 }
 
-/// Names an actor and a file.
+/// The arguments of the export and import commands: an actor's address, followed by a file path.
 struct DatabaseFileArguments: ParsableArguments {
     @Argument(help: "The actor's kind, or KIND/KEY.")
     var kind: String

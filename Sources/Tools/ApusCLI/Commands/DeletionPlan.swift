@@ -1,7 +1,8 @@
 import ApusBase
 import Foundation
 
-/// The file that carries the actors of a previewed deletion to the command that deletes them.
+/// Reads and writes the `--plan` file. A preview saves the selected actors in it, so that a later run with
+/// `--yes` deletes only those actors.
 enum DeletionPlan {
     private struct Entry: Codable {
         var kind: String

@@ -105,7 +105,8 @@ struct FilterOptions: ParsableArguments {
         let name = text.prefix { !"=<>^! ".unicodeScalars.contains($0) }
         let rest = text.dropFirst(name.count).drop { $0 == " " }
         guard let comparison = comparisons.first(where: { rest.starts(with: $0.symbol.unicodeScalars) }),
-            // Operators such as `<>` and `>>` must not be read as a comparison with a string.
+            // Reject unsupported operators such as `<>` and `>>`, whose second character would otherwise be
+            // parsed as part of the value.
             [.equal, .prefix].contains(comparison.name)
                 || !rest.dropFirst(comparison.symbol.count).prefix(1).contains(
                     where: "<>=!~^".unicodeScalars.contains)

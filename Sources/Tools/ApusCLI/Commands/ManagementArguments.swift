@@ -13,7 +13,7 @@ struct ManagementArguments: ParsableArguments {
             "The name to record if the node requires no token (default: $USER).", valueName: "name"))
     var by: String?
 
-    /// Returns the name to record, which defaults to `$USER`.
+    /// Returns the operator name to record with a command, which defaults to `$USER`.
     static func person(_ named: String?) -> String {
         named ?? ProcessInfo.processInfo.environment["USER"] ?? ""
     }

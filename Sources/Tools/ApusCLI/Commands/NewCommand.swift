@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
 
-/// `apus new`.
+/// The `apus new` command, which creates a project from the built-in template.
 struct NewCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "new",

@@ -134,6 +134,7 @@ protocol RunDisplay {
     mutating func note(_ text: String)
 }
 
+/// Prints one line for each change of the run. Used when the output is not a terminal.
 struct LineDisplay: RunDisplay {
     private var changes = RunChanges()
 
@@ -144,6 +145,7 @@ struct LineDisplay: RunDisplay {
     func note(_ text: String) { Console.printError(text) }
 }
 
+/// Prints the run as a JSON document whenever it changes.
 struct JSONDisplay: RunDisplay {
     private var last: [UInt8] = []
 

@@ -53,7 +53,8 @@ struct VerifyCommand: AsyncParsableCommand {
             atPath: scratch, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
         defer { try? FileManager.default.removeItem(atPath: scratch) }
         try await common.perform { node in
-            // An empty batch finds a wrong program before any data is copied.
+            // Run the program on an empty batch first, to detect an unusable program before any data is
+            // copied.
             var check = DeployCheck(cluster: "\(ClusterID(high: 0, low: 0))", kinds: kind)
             try perform(&check, on: [], in: scratch)
             let folder = try s3.folder(at: from ?? "\(scratch)/data")

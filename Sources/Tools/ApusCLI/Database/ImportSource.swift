@@ -85,7 +85,8 @@ final class ImportSource {
         guard (try? connection.execute("BEGIN; COMMIT")) != nil else {
             throw OperatorFailure.ended("\(name) has a BEGIN without a COMMIT; it may be truncated")
         }
-        // A failed dump ends with ROLLBACK, and would replace the actor's data with nothing.
+        // Reject a script that creates no tables, such as a failed dump that ends with ROLLBACK. Importing it
+        // would erase the actor's data.
         guard try connection.statement("SELECT 1 FROM sqlite_schema").step() else {
             throw OperatorFailure.ended("\(name) creates no tables")
         }
@@ -101,7 +102,7 @@ final class ImportSource {
             // Another program may be writing, so SQLite's locks are needed.
             connection = try Connection(readOnly: path)
         } else {
-            // Recovery writes to the files, so it runs on copies.
+            // Open a copy, because SQLite modifies the files when it recovers a journal.
             let copy = try temporaryPath("original.db")
             for suffix in ["", "-wal", "-journal"] where exists(suffix) {
                 try FileManager.default.copyItem(atPath: path + suffix, toPath: copy + suffix)

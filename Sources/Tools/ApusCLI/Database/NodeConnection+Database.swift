@@ -30,9 +30,8 @@ extension NodeConnection {
         return file
     }
 
-    /// Reads a consistent copy of the database in order. After a restart, `write` is called with offset 0
-    /// again.
-    /// - Returns: the size of the file.
+    /// Downloads a consistent snapshot of the database, passes its chunks to `write` in order, and returns
+    /// its size. If the export has to restart, `write` is called with offset 0 again.
     func exportDatabase(
         of address: ActorAddress, write: (_ bytes: Data, _ offset: Int) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> Int {
@@ -82,7 +81,7 @@ extension NodeConnection {
         }
     }
 
-    /// Repeats the last request until the node has stored or rejected the file.
+    /// Sends the final chunk, and retries until the node has stored or rejected the file.
     private func finishUpload(
         _ chunk: ActorRequest.Operation, to address: ActorAddress, key: String
     ) async throws(OperatorFailure) {

@@ -5,7 +5,7 @@ extension Instant {
     package static var now: Instant { Instant(seconds: Date().timeIntervalSince1970) }
 }
 
-/// `GET /actors`.
+/// One page of the response to `GET /actors`.
 package struct ListDocument: Sendable, Decodable {
     package var actors: [ActorDocument]
     package var more: Bool

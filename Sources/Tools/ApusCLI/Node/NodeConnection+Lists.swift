@@ -5,7 +5,8 @@ import Foundation
 import NIOHTTP1
 
 extension NodeConnection {
-    /// Connections to the members of the cluster that are up, or only this one for a single node.
+    /// Returns a connection to each cluster member that is up. For a single node, it returns only this
+    /// connection.
     func members() async throws -> [NodeConnection] {
         let cluster: ClusterDocument = try decode(from: await get("/cluster"))
         guard cluster.member else { return [self] }

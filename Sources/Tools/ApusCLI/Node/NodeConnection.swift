@@ -20,10 +20,10 @@ package struct NodeConnection: Sendable {
     let token: String?
     let caFile: String?
 
-    /// - Parameters:
-    ///   - location: The node.
-    ///   - token: The access token. The default comes from the environment.
-    ///   - caFile: A PEM file of trusted certificate authorities. The default comes from the environment.
+    /// Creates a client for the node at `location`.
+    ///
+    /// `token` is the access token, and `caFile` is a PEM file of trusted certificate authorities. Both
+    /// default to the values of their environment variables.
     package init(_ location: NodeLocation, token: String? = nil, caFile: String? = nil) {
         self.location = location
         self.token = token ?? Self.tokenOfEnvironment
@@ -57,7 +57,7 @@ package struct NodeConnection: Sendable {
     /// Sends a GET request and returns the response body.
     package func get(_ path: String) async throws(OperatorFailure) -> [UInt8] { try await send(.GET, path) }
 
-    /// Sends JSON to a path.
+    /// Sends a POST request with a JSON body, and returns the response body.
     package func post(
         _ path: String, _ document: some Encodable & Sendable
     ) async throws(OperatorFailure) -> [UInt8] {

@@ -61,7 +61,8 @@ package enum ActorText {
         _ list: ListDocument, _ filter: ActorFilter = ActorFilter(), now: Instant, _ style: Style
     ) -> [String] {
         guard !list.actors.isEmpty else {
-            // Without an index, a node examines only some actors for each page.
+            // A page can be empty even though more matches follow, because a node without an index scans only
+            // a limited number of actors per page.
             guard list.more, let next = list.next else { return [noActors(filter)] }
             return ["no matches on this page", style(.faint, "more: add --after \(next)")]
         }

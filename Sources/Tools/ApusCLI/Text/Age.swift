@@ -12,8 +12,8 @@ package struct Age: Hashable, Sendable, ExpressibleByArgument {
         seconds = Double(count)
     }
 
-    /// Whether at least this much time has passed. As in `ActorFilter`, an age of 0 matches every actor, even
-    /// without a run or on a node whose clock is ahead.
+    /// Returns whether at least this much time has passed between `since` and `now`. As in `ActorFilter`, an
+    /// age of 0 always matches, even if `since` is nil or in the future.
     package func isReached(since: Instant?, now: Instant) -> Bool {
         seconds == 0 || since.map { now - $0 >= seconds } == true
     }

@@ -14,7 +14,7 @@ struct AwaitGraph {
         awaited[actor] = others.compactMap { ActorAddress(path: $0) }
     }
 
-    /// The awaited runs that were not added.
+    /// The runs that another run awaits, but that have not been added to the graph yet.
     var unknown: Set<ActorAddress> { Set(awaited.values.joined()).filter { awaited[$0] == nil } }
 
     /// The runs that are part of a cycle, or that wait for a run in a cycle.

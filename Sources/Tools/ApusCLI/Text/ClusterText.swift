@@ -43,7 +43,7 @@ package enum ClusterText {
         return text
     }
 
-    /// The next step of an unfinished upgrade.
+    /// Returns advice on how to finish an upgrade, or nil if no action is needed.
     private static func upgradeAdvice(_ cluster: ClusterDocument) -> String? {
         guard let version = cluster.formatVersion, let releases = cluster.releases,
             let newest = releases.compactMap(\.supportedFormatVersion).max(), newest > version

@@ -110,7 +110,7 @@ package struct RunText: Sendable {
         return table
     }
 
-    /// A step's time from its first attempt to its end, all retries included.
+    /// Formats a step's duration from its first attempt to its end, including all retries.
     static func took(_ entry: EntryDocument) -> String {
         guard let start = entry.startedAt, start.seconds > 0,
             ["completed", "failed", "timedOut"].contains(entry.status)

@@ -2,7 +2,7 @@ import Foundation
 
 /// The color and width settings of terminal output.
 package struct Style: Sendable {
-    /// The raw values are ECMA-48 SGR codes.
+    /// A text color or weight. The raw values are ECMA-48 SGR codes.
     package enum Colour: String, Sendable {
         case bold = "1", faint = "2", red = "31", green = "32", yellow = "33", blue = "36"
     }
@@ -18,7 +18,8 @@ package struct Style: Sendable {
 
     package static let plain = Style(isColoured: false)
 
-    /// Uses color only on a terminal, and not if `NO_COLOR` is set (https://no-color.org).
+    /// The style for standard output. It uses color only on a terminal, and only if `NO_COLOR` is not set
+    /// (https://no-color.org).
     package static var automatic: Style {
         Style(
             isColoured: isTerminal && (environment("NO_COLOR") ?? "").isEmpty

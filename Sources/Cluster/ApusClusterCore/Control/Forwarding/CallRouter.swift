@@ -44,9 +44,10 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     /// The number of calls that wait in other routers. All routers share the `waitingMax` limit.
     package var waitingElsewhere = 0
 
-    /// - Parameters:
-    ///   - timeout: how long a call waits for a partition that has no owner or does not respond.
-    ///   - waitingMax: how many calls may wait for an owner.
+    /// Creates a router for the node `me`.
+    ///
+    /// `timeout` is how long a call waits for a partition that has no owner or does not respond. `waitingMax`
+    /// is the maximum number of calls that may wait for an owner.
     package init(me: NodeID, timeout: Duration = .seconds(10), waitingMax: Int = 16_384) {
         (self.me, self.timeout, self.waitingMax) = (me, timeout, waitingMax)
     }
@@ -56,8 +57,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
 
     // MARK: Events
 
-    /// Accepts a request.
-    /// - Returns: the call's ID, for `abandon`.
+    /// Starts routing a request, and returns the call ID to pass to `abandon`.
     package mutating func begin(
         _ request: ActorRequest, in partition: PartitionID, ownedBy owner: NodeID?, for caller: Caller,
         now: Duration, _ effects: inout [Effect]
@@ -131,7 +131,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         }
     }
 
-    /// Routes the waiting calls again and checks the others. Call it on every tick and map change.
+    /// Retries the calls that are waiting for an owner, and checks the calls in progress for unresponsive
+    /// owners. Call this method on every tick and map change.
     package mutating func retry(
         now: Duration, owner: (PartitionID) -> NodeID?, _ effects: inout [Effect]
     ) {
@@ -146,7 +147,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         sweep(now, &effects)
     }
 
-    /// Fails the calls that wait for an owner, now and in the future.
+    /// Fails all calls that are waiting for an owner. Later calls fail instead of waiting.
     package mutating func stop(now: Duration, _ effects: inout [Effect]) {
         isStopped = true
         retry(now: now, owner: { _ in nil }, &effects)

@@ -3,7 +3,7 @@ import ApusProtocol
 
 /// Tracks and limits the calls between this node and its peers, in both directions. It performs no I/O.
 package struct PeerCallTable<Caller> {
-    /// The calls that end because a node is gone.
+    /// The calls that were in progress when a node disconnected or was declared down.
     package struct Loss {
         /// Calls to the node, in the order in which they were sent. Their outcome is unknown.
         package var outgoing: [Caller]

@@ -16,9 +16,9 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     let caller: Caller?
     var request: ActorRequest
     let partition: PartitionID
-    /// When the client stops waiting.
+    /// The time at which the client's timeout expires, or nil if no timeout applies.
     var deadline: Duration?
-    /// When the search for an owner ends.
+    /// The time at which the call fails if its partition still has no owner.
     var searchUntil: Duration
     /// Whether an attempt with an unknown outcome may have been executed.
     var isAmbiguous = false

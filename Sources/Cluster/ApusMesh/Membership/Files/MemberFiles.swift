@@ -111,8 +111,8 @@ struct MemberFiles {
                 throw .inUse(directory: data, what: what)
             }
         }
-        // Records cannot be left over from an interrupted attempt, so they must not be deleted. Restored
-        // records are exempt, because the staged backup is still present.
+        // An interrupted attempt never writes actor records, so any records here are real data and must not
+        // be deleted. Records from a staged backup are the exception, because they can be restored again.
         let holdsRecords = try stored { () throws(StoreError) in
             guard try StagedBackup(directory: data).origin() == nil else { return false }
             return try PartitionStore.holdsRecords(in: data)

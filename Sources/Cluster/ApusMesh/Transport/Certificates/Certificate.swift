@@ -56,8 +56,8 @@ package struct Certificate: Hashable, Sendable {
         guard isSigned(by: authority) else { throw .wrongAuthority }
     }
 
-    /// When renewal is due: after two thirds of the validity period, or a third of
-    /// `ClusterAuthority.validity` before expiry, whichever is later.
+    /// The time at which renewal is due. It is the later of two times: when two thirds of the validity period
+    /// have passed, and when a third of `ClusterAuthority.validity` remains.
     package var renewAt: Timestamp {
         let span = notAfter.since(notBefore)
         return notBefore + max(span * 2 / 3, span - ClusterAuthority.validity / 3)
@@ -129,7 +129,7 @@ package struct Certificate: Hashable, Sendable {
 extension CertificateIdentity {
     static let scheme = "apus://"
 
-    /// The form in certificates: `apus://<cluster>/<node>`.
+    /// The identity as it is stored in a certificate: `apus://<cluster>/<node>`.
     var uri: String { "\(Self.scheme)\(cluster)/\(node.rawValue)" }
 
     init?(uri: String) {

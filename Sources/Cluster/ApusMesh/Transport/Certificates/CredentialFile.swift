@@ -16,7 +16,7 @@ package enum CredentialFile {
         _ path: String, with bytes: [UInt8], _ access: Access
     ) throws(CertificateError) {
         let temporary = path + ".new"
-        // A file from an interrupted attempt may have the wrong permissions.
+        // Remove any leftover temporary file, because it may have the wrong permissions.
         unlink(temporary)
         let descriptor = Self.open(
             temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode_t(access.rawValue))

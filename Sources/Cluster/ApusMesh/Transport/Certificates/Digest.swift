@@ -1,7 +1,7 @@
 import ApusCrypto
 import CApusOpenSSL
 
-/// SHA-256 (FIPS 180-4), and HMAC with it (RFC 2104).
+/// Cryptographic helpers: SHA-256 (FIPS 180-4), HMAC-SHA-256 (RFC 2104) and random bytes.
 enum Digest {
     static let bytes = 32
 

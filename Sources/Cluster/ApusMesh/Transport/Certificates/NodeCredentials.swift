@@ -21,7 +21,7 @@ package struct NodeCredentials: Sendable {
         self.identity = identity
     }
 
-    /// When renewal is due.
+    /// The time at which the certificate is due for renewal.
     package var renewAt: Timestamp { certificate.renewAt }
 
     /// Validates a renewal response and returns the new credentials.
@@ -74,7 +74,7 @@ package struct NodeCredentials: Sendable {
             key: PrivateKey(pem: own), certificate: Certificate(pem: own), authorities: authorities)
     }
 
-    /// The PEM blocks of a file of certificates.
+    /// Splits a certificate bundle into its PEM blocks.
     private static func certificates(in bundle: [UInt8]) -> [[UInt8]] {
         let end = "-----END CERTIFICATE-----"
         var blocks: [[UInt8]] = []

@@ -23,7 +23,8 @@ package final class PrivateKey: @unchecked Sendable, CustomStringConvertible, Cu
 
     deinit { EVP_PKEY_free(handle) }
 
-    /// The unencrypted key. Use it only to write the key file or to give a voter the authority.
+    /// The unencrypted key in PEM format. Use it only to write the key file or to send the authority's key to
+    /// a voter.
     var pem: [UInt8]? {
         MemoryBIO.collect { PEM_write_bio_PrivateKey($0, handle, nil, nil, 0, nil, nil) }
     }

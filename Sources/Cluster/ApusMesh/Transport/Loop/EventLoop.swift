@@ -10,8 +10,8 @@ package final class EventLoop: SerialExecutor, Sendable {
     /// Starts the thread. `top -H` shows the first 15 bytes of `name`.
     package convenience init(name: String = "mesh") { self.init(name: name) { _ in } }
 
-    /// `whenEnded` is called on the thread just before it exits, with the result of `uv_loop_close`. The
-    /// result is zero if every handle was closed.
+    /// Starts the thread with an exit callback. `whenEnded` is called on the thread just before it exits,
+    /// with the result of `uv_loop_close`, which is zero if every handle was closed.
     init(name: String, whenEnded: @escaping @Sendable (CInt) -> Void) {
         thread = LoopThread(name: name, whenEnded: whenEnded)
         thread.start(for: self)
@@ -27,7 +27,7 @@ package final class EventLoop: SerialExecutor, Sendable {
     package func asUnownedSerialExecutor() -> UnownedSerialExecutor { UnownedSerialExecutor(ordinary: self) }
 
     package func checkIsolated() {
-        // Continuing would cause a data race.
+        // Trap, because accessing the loop's state from another thread would be a data race.
         precondition(thread.isCurrent, "this must run on the thread of the event loop")
     }
 

@@ -94,7 +94,7 @@ package final class LoopThread: @unchecked Sendable {
                 guard let raw else { return }
                 Unmanaged<LoopThread>.fromOpaque(raw).takeRetainedValue().run()
             }, context.toOpaque())
-        // The mesh cannot run without its thread either.
+        // The mesh cannot run without its thread. Trapping at startup loses no acknowledged data.
         precondition(started == 0, "cannot create a thread: \(UVError(started))")
         if let thread = thread as uv_thread_t? { pthread_detach(thread) }
     }
@@ -154,7 +154,8 @@ package final class LoopThread: @unchecked Sendable {
         uv_async_send(wakeUp)
     }
 
-    /// Takes all queued work, because libuv coalesces wake-ups.
+    /// Collects all work that other threads have queued. One call must collect everything, because libuv
+    /// coalesces wake-ups.
     private func takeWorkQueue() {
         let isEnding = workQueue.withLock { workQueue in
             work.append(contentsOf: workQueue.work)
@@ -167,7 +168,8 @@ package final class LoopThread: @unchecked Sendable {
         }
     }
 
-    /// Runs before and after each poll: jobs, then the writes that they queued.
+    /// Runs the pending jobs, and then the end-of-round work, such as socket writes, that they queued. Called
+    /// before and after each poll.
     private func drain() {
         guard !work.isEmpty || !endOfRoundWork.isEmpty, let owner else { return }
         let executor = owner.asUnownedSerialExecutor()

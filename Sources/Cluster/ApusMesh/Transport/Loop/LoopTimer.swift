@@ -13,7 +13,7 @@ package final class LoopTimer {
         self.body = body
         self.thread = thread
         uv_timer_init(thread.loop, handle)
-        // Balanced in the callback of uv_close.
+        // Retain this object for libuv. The `uv_close` callback releases it.
         handle.pointee.data = Unmanaged.passRetained(self).toOpaque()
     }
 

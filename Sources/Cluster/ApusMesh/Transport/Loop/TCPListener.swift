@@ -12,7 +12,7 @@ package protocol TCPListenerOwner: AnyObject {
 /// A listening socket. Used on the loop's thread only.
 package final class TCPListener {
     private let handle: UnsafeMutablePointer<uv_tcp_t>
-    /// Released after `close`, which breaks the reference cycle.
+    /// The delegate. It is set to nil after `close`, which breaks the reference cycle.
     private var owner: (any TCPListenerOwner)?
     private static let backlog: CInt = 512
 
@@ -23,7 +23,7 @@ package final class TCPListener {
         self.owner = owner
         handle = .allocate(capacity: 1)
         uv_tcp_init(thread.loop, handle)
-        // Balanced in the callback of uv_close.
+        // Retain this object for libuv. The `uv_close` callback releases it.
         handle.pointee.data = Unmanaged.passRetained(self).toOpaque()
         do throws(UVError) {
             try UVError.check(address.withPointer { uv_tcp_bind(handle, $0, 0) })

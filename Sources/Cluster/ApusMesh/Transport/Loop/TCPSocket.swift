@@ -26,7 +26,7 @@ package protocol TCPSocketOwner: AnyObject {
 package final class TCPSocket {
     private let handle: UnsafeMutablePointer<uv_tcp_t>
     private let thread: LoopThread
-    /// Released after `close`, which breaks the reference cycle.
+    /// The delegate. It is set to nil after `close`, which breaks the reference cycle.
     private var owner: (any TCPSocketOwner)?
     private var unsent: WriteRequest?
     private var isShuttingDown = false
@@ -219,7 +219,8 @@ package final class TCPSocket {
     /// Closes the connection with a TCP reset, discarding unsent data.
     package func reset() {
         guard !isClosing else { return }
-        // libuv rejects a reset after a shutdown. The peer has then already seen EOF.
+        // libuv rejects a reset after a shutdown, so fall back to a normal close. The peer has already
+        // received EOF in that case.
         guard uv_tcp_close_reset(handle, { TCPSocket.releaseAfterClose($0?.pointee.data) }) == 0 else {
             return close()
         }
