@@ -16,8 +16,8 @@ extension ActorDocument {
         add(actor.parts.queues.mailbox, actor.parts.outbox.undelivered(actor))
     }
 
-    /// Describes a hibernated actor, without its messages and its retention.
-    /// - Parameter parking: why this node does not run the actor, if the run record has no such reason.
+    /// Describes a hibernated actor, omitting its messages and retention status.
+    /// - Parameter parking: The reason that the actor is parked, used if its run record contains none.
     init(_ actor: StoredActor, in partition: PartitionID, _ store: any HostStore, parking: Parking?) throws {
         self.init(actor.address, actor.createdAt, actor.state ?? [], actor.input)
         let (record, table) = try (actor.runRecord(), store.schedules(of: actor.id, in: partition))
@@ -68,7 +68,7 @@ extension ActorDocument {
 }
 
 extension RunDocument {
-    /// - Parameter next: the run's next wake time, if it has one.
+    /// Describes a run. `next` is the run's next wake time, if it has one.
     fileprivate init(_ run: RunRecord, _ parking: Parking?, next: UInt64?) {
         self.init()
         let (facts, diagnosis) = (RunFacts(run, parking: parking), run.diagnosis)
@@ -114,7 +114,8 @@ extension RunRecord {
 }
 
 extension EntryDocument {
-    /// - Parameter cancelled: the cancelled branches, whose entries can no longer finish.
+    /// Describes a history entry. An unfinished entry inside one of the `cancelled` branches is shown as
+    /// cancelled.
     init(_ entry: HistoryEntry, run: [UInt8], cancelled: Set<[PathComponent]>) {
         self.init()
         (sequence, path, segments) = (entry.sequence, entry.path.description, entry.path.segments)
@@ -186,7 +187,7 @@ extension EntryDocument {
     }
 }
 
-/// Finds the history entries that are described as cancelled.
+/// Helpers that determine which history entries belong to cancelled branches.
 enum ActorDescription {
     /// Returns the paths of the cancelled branches.
     static func cancelledBranches(_ entries: [HistoryEntry]) -> Set<[PathComponent]> {
@@ -208,7 +209,7 @@ enum ActorDescription {
 }
 
 extension HistoryPath {
-    /// The components, if a name contains a slash, which makes the path's text ambiguous.
+    /// The path's components, or nil unless one contains a slash and so makes the joined path ambiguous.
     fileprivate var segments: [String]? {
         let names = components.map(\.description)
         return names.contains { $0.utf8.contains(UInt8(ascii: "/")) } ? names : nil

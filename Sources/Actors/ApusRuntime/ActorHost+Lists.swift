@@ -77,7 +77,7 @@ extension ActorHost {
     ) async throws(StoreError) -> [ActorAddress] {
         let share = min(count, 2 * count / max(1, partitions.count) + 2)
         var found: [ActorAddress] = []
-        /// The cursor of each partition that may have more actors.
+        /// The partitions that may have more actors, each with the last address read from it.
         var read = partitions.map { (partition: $0, last: after) }
         while !read.isEmpty {
             var next: [(partition: PartitionID, last: ActorAddress?)] = []
@@ -165,7 +165,7 @@ extension Shard {
 }
 
 extension HostStore {
-    /// The description of a stored actor in a list; nil if there is no such actor.
+    /// Returns the list entry for a stored actor, or nil if the actor does not exist.
     fileprivate func listing(
         of address: ActorAddress, in partition: PartitionID, fields: Set<String>,
         _ problem: (ActorID) -> Parking? = { _ in nil }

@@ -25,7 +25,7 @@ package final class ActorHost: ActorService {
     let searchGate = SearchGate()
     private let backfill: AsyncStream<PartitionID>.Continuation?
     private let stateUpdates: AsyncStream<PartitionID>.Continuation?
-    /// The names of the kinds that have renamed actions or queues.
+    /// The action and queue renames, by kind. Kinds without renames are omitted.
     private let renames: [String: StoredNames]
     let scheduleReviews: [ScheduleReview]
     private let zonePolling: Task<Void, any Error>?
@@ -321,7 +321,8 @@ extension ActorHost {
                 let waited = start.duration(to: .now)
                 for shard in shards {
                     shard.executor.post { [self] in
-                        // A busy shard may not have ended a round since the stop began.
+                        // Update the stop state first, because a busy shard may not have done so since the
+                        // stop began.
                         shard.stop.advance(shard.live)
                         let delay = shard.stop.delay
                         requestedStopDelay.withLock { $0 = max($0, delay) }

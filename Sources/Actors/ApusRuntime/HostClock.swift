@@ -53,7 +53,7 @@ package final class ManualClock: HostClock {
     private let micros: Mutex<UInt64>
     private let listeners = Mutex<[@Sendable () -> Void]>([])
 
-    /// - Parameter start: microseconds since 1970.
+    /// Creates a clock that starts at `start`, in microseconds since 1970.
     package init(start: UInt64 = 1_800_000_000_000_000) { micros = Mutex(start) }
 
     package var isReal: Bool { false }

@@ -47,15 +47,15 @@ package struct HostSettings: Sendable {
     package var tunesAllocator = true
     /// The minimum interval between change notifications for an observed actor.
     package var observingPause: Duration = .milliseconds(100)
-    /// The database pages in each record of a large migration or import. A change that is more than eight
-    /// times as large spans several records.
+    /// The number of database pages per record in a large migration or import. A change is split into several
+    /// records only if it has more than eight times this many pages.
     package var stagedPagesPerRecord = 256
     /// If set, the shards have no threads. The owner calls `ActorHost.step` from one thread, and all
     /// randomness derives from this seed.
     package var steppedSeed: UInt64?
     /// Enables trap containment in a host without threads.
     package var steppedTraps: SteppedTraps?
-    /// If set, runs only replay their history. It receives the incompatibilities.
+    /// If set, runs replay their history without executing new operations, and report incompatibilities here.
     package var replayCheck: ReplayFindings?
     /// If set, runs replay before each new operation. The closure receives each difference that this reveals.
     package var replayAudit: (@Sendable (_ finding: String) -> Void)?

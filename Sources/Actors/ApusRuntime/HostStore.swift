@@ -94,7 +94,7 @@ extension HostStore {
     package var formatVersion: FormatVersion { .current }
     package func isLowOnDisk(_ partition: PartitionID) -> Bool { false }
 
-    /// The default implementation, for in-memory stores.
+    /// Reads all entries after `from` and truncates the result, which is adequate for in-memory stores.
     package func requests(
         from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
     ) throws(StoreError) -> [StoredItem] {
@@ -103,14 +103,14 @@ extension HostStore {
                 limit))
     }
 
-    /// The default implementation, for in-memory stores.
+    /// Falls back to reading complete actors, which is adequate for in-memory stores.
     package func heads(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {
         try actors(in: partition, kind: kind, limit: limit, after: after)
     }
 
-    /// The default implementation, for in-memory stores.
+    /// Filters all items in the space, which is adequate for in-memory stores.
     package func items(
         from: [UInt8], through: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem] {
@@ -119,7 +119,7 @@ extension HostStore {
         }
     }
 
-    /// The default implementation, for in-memory stores.
+    /// Searches all items in the space, which is adequate for in-memory stores.
     package func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [UInt8]? {

@@ -4,9 +4,9 @@ import ApusBase
 import ApusProtocol
 import ApusStorage
 
-/// Counts runs and waiting messages in the state store, which also has the hibernated actors.
+/// Computes and caches metrics about stored runs and queued messages, including those of hibernated actors.
 ///
-/// The numbers of runs come from the search index. Messages are read only in partitions that have changed.
+/// Run counts come from the search index. Only partitions that have changed are read again.
 actor RunCountCache {
     /// The metrics of one partition at a log position.
     private struct PartitionCounts {

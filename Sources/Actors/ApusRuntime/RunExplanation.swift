@@ -3,7 +3,7 @@ import ApusWorkflowCore
 
 /// Explains a run's status to an operator: what it waits for, since when, and how or when it will continue.
 enum RunExplanation {
-    /// - Parameter next: the run's next wake time, in microseconds since 1970.
+    /// Returns the explanation. `next` is the run's next wake time, in microseconds since 1970.
     static func text(_ run: RunRecord, _ parking: Parking?, next: UInt64?) -> String {
         let status = statusText(run, parking, next: next)
         return parking == nil && !run.status.hasEnded ? status + details(run.diagnosis) : status

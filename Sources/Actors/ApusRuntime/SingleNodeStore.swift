@@ -7,9 +7,8 @@ package final class SingleNodeStore: StoreOnDisk {
     package let base: PartitionStore
     package let formatVersion: FormatVersion
 
-    /// - Parameters:
-    ///   - base: opened and not started.
-    ///   - unmarkedVersion: the format version to write if the directory has no mark.
+    /// Wraps a store that is open but not yet started. `unmarkedVersion` is the format version to use if the
+    /// data directory does not record one.
     package init(_ base: PartitionStore, unmarkedVersion: FormatVersion = .v2) {
         self.base = base
         formatVersion = base.markedVersion ?? min(unmarkedVersion, .v2)

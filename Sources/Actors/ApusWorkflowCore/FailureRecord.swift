@@ -27,7 +27,7 @@ extension FailureRecord {
     /// The effect succeeded, and the run is stalled until the step's commit turn can be stored.
     package static let commitPending = "commit pending"
 
-    /// Whether the step's commit turn is still to be performed.
+    /// Whether the step's commit turn has yet to run.
     package var isCommitPending: Bool { type == Self.commitPending }
 
     var leavesOutcomeUnknown: Bool {
@@ -51,7 +51,7 @@ package struct ErrorValue: Hashable, Sendable {
 
 /// One failed attempt of a step.
 package struct AttemptRecord: Hashable, Sendable {
-    /// Microseconds since 1970.
+    /// When the attempt started, in microseconds since 1970.
     package var startedAt: UInt64
     package var endedAt: UInt64
     package var failure: FailureRecord

@@ -7,7 +7,8 @@ import ApusBase
 package struct FanOutItems: Hashable, Sendable {
     fileprivate struct Identity: Hashable, Sendable {
         var exact: UInt64
-        /// Ignores the order of array elements, because a set encodes as an array in any order.
+        /// A hash that ignores the order of array elements, because a set encodes as an array in arbitrary
+        /// order.
         var unordered: UInt64
     }
 
@@ -27,7 +28,7 @@ package struct FanOutItems: Hashable, Sendable {
     /// The path of the index that `enumerated()` adds, which identifies a position and not an item.
     private static let offsetPath: UInt64 = XXH64.hash(Array(#""offset""#.utf8), seed: 0)
 
-    /// Whether the JSON is that of the items' IDs instead of the whole items.
+    /// Whether the items' IDs were hashed instead of the complete items.
     package let usesIDs: Bool
     /// Hashes of the paths of the covered members; nil covers all members.
     private let members: Set<UInt64>?
@@ -146,7 +147,8 @@ package struct FanOutItems: Hashable, Sendable {
     }
 }
 
-/// Hashes compact JSON independently of the order of object members. Histories store its results.
+/// Hashes compact JSON, ignoring the order of object members. The hashes are stored in histories, so the
+/// algorithm must not change.
 private struct JSONHasher {
     let covered: Set<UInt64>?
     /// Hashes of the paths of all members so far.

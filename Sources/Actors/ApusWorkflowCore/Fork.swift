@@ -21,7 +21,7 @@ package struct Fork: Sendable {
     /// The outcome of each branch, or nil if it is running or has not started.
     package private(set) var outcomes: [BranchOutcome?]
 
-    /// `limit` is the maximum number of concurrent branches, or nil for no limit.
+    /// Creates a fork that runs at most `limit` branches concurrently, or all of them if `limit` is nil.
     package init(branches: Int, rule: Rule, limit: Int?) {
         self.rule = rule
         self.limit = max(1, limit ?? branches)

@@ -2,7 +2,7 @@ import ApusBase
 
 /// The recorded state of a step.
 package enum StepState: Hashable, Sendable {
-    /// An attempt has started. Most steps record this only if their first attempt takes a while.
+    /// An attempt has started. Most steps record this state only if their first attempt is slow.
     case started
     case completed(value: [UInt8])
     /// The step is retried at this time. `interruptions` counts the attempts cut short by a process exit or
@@ -30,13 +30,13 @@ package struct TakenMessage: Hashable, Sendable {
     package var body: [UInt8]
     /// The deduplication ID of the request that awaits this message's completion, if any.
     package var requester: [UInt8]?
-    /// From 0 to 9. It is stored in case the message is requeued.
+    /// The message's priority, from 0 to 9, which is needed if the message is requeued.
     package var priority: UInt8
     /// The delivery count, starting at 1.
     package var delivery: UInt64
-    /// A hash of the key under which it was sent; 0 if there was none.
+    /// A hash of the message's deduplication or idempotency key, or 0 if it has none.
     package var keyHash: UInt64
-    /// The encoded `RequestContext` of the client that sent it; nil if there is none.
+    /// The encoded `RequestContext` of the client that sent the message, if any.
     package var sender: [UInt8]?
     /// The message's number before its first move to or from a dead-letter queue, or nil if it never moved.
     package var origin: UInt64?
@@ -86,7 +86,8 @@ package enum CallState: Hashable, Sendable {
 ///
 /// Large and rare cases are indirect, because each entry in memory is as large as the largest case.
 package enum HistoryOperation: Hashable, Sendable {
-    /// `attempts` includes attempts interrupted by a crash. `failures` keeps only the most recent ones.
+    /// A step. `attempts` includes attempts interrupted by a crash, and `failures` holds only the most recent
+    /// failures.
     case step(StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64)
     case turn(TurnState)
     case sleep(until: UInt64, done: Bool)
@@ -104,9 +105,9 @@ package enum HistoryOperation: Hashable, Sendable {
     case race([BranchRecord])
     /// A step's compensation. It is recorded like a step, and is pending until it has run.
     case rollback(StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64)
-    /// Steps before a checkpoint are no longer compensated.
+    /// A checkpoint, which discards the compensations of earlier steps.
     case checkpoint
-    /// A scope that returns its failure as a value. Nil if it succeeded.
+    /// A finished `attempt` scope, with its failure or nil if it succeeded.
     indirect case attempt(FailureRecord?)
     /// The start time and initial state of an iteration, kept while it has pending compensations.
     case iteration(startedAt: UInt64, state: [UInt8])
@@ -142,13 +143,14 @@ package enum OperationKind: UInt8, Sendable, CaseIterable {
     case step = 1, turn, sleep, next, loop, completion, call, send, join, race, rollback,
         checkpoint, attempt, iteration, version, items
 
-    /// Whether it serves only the replay, and is omitted from descriptions of the history.
+    /// Whether entries of this kind are used only for replay, and are omitted when the history is displayed.
     package var isHidden: Bool { self == .iteration || self == .items }
-    /// Whether it is attached to another operation instead of being part of the code's sequence.
+    /// Whether entries of this kind annotate another operation rather than being workflow operations
+    /// themselves.
     var isAttachment: Bool { self == .completion || self == .rollback || self == .items }
-    /// Whether it holds other operations.
+    /// Whether operations of this kind contain other operations.
     var isScope: Bool { [.loop, .join, .race, .attempt].contains(self) }
-    /// Whether replay expects the code to visit it.
+    /// Whether a replay must visit entries of this kind.
     var isVisitedByCode: Bool { !isAttachment && self != .iteration }
 }
 

@@ -1,11 +1,10 @@
-/// Finds the messages that a recovery or a rewind processes again, although the history records that the run
-/// has finished with them.
+/// Finds the completed messages that a recovery or a rewind causes the run to process again.
 package struct ReopenedMessages {
     private let history: WorkflowCore
     private let deleted: Set<UInt64>
     private let changed: [UInt64: HistoryOperation]
 
-    /// - Parameter history: the whole history before `recovery` is applied.
+    /// Creates a query over `history`, which must be the full history before `recovery` is applied.
     package init(in history: WorkflowCore, by recovery: RunRecovery) {
         self.history = history
         deleted = recovery.deleted
@@ -48,7 +47,8 @@ package struct ReopenedMessages {
         return (history.isFork(item.parent) || isLastOperation(scope)) && continues(in: item.parent)
     }
 
-    /// False if the code has caught the scope's error and continued with another operation.
+    /// Returns whether no later operation follows `scope`. One follows if the workflow caught the scope's
+    /// error and continued.
     private func isLastOperation(_ scope: Int32) -> Bool {
         let began = history.first(under: scope)
         return history.items[Int(history.items[Int(scope)].parent)].children.values.allSatisfy {

@@ -20,7 +20,7 @@ package struct WorkflowCore: Sendable {
         var parent: Int32
         var children: [PathComponent: Int32] = [:]
         var entry: HistoryEntry?
-        /// Whether the code has reached it in the current execution.
+        /// Whether the current execution has reached this node.
         var visited: Bool
         /// The number of unvisited children that have or contain an entry.
         var unvisited = 0
@@ -268,7 +268,7 @@ package struct WorkflowCore: Sendable {
         return node(item.parent)
     }
 
-    /// The scope of one iteration of a loop.
+    /// Enters an iteration of a loop and returns its scope.
     package mutating func enter(iteration: UInt64, of loop: Node) -> Node {
         enter(.iteration(iteration), of: loop)
     }

@@ -21,7 +21,8 @@ package struct ConnectionCursor: Sendable {
     private var isClosed = false
     private var wantsCheckpoint = false
 
-    /// - Parameter position: the position of the last value that the client has; nil for a new connection.
+    /// Creates a cursor that resumes after `position`, the last position that the client received. For a new
+    /// connection, `position` is nil.
     package init(
         _ record: ConnectionRecord, after position: String?, in table: ConnectionTable,
         presence: PresenceFeed?
@@ -54,7 +55,8 @@ package struct ConnectionCursor: Sendable {
     /// Requests that the cursor's position be sent to the client, before the skipped events are deleted.
     package mutating func requestCheckpoint() { wantsCheckpoint = true }
 
-    /// The next event, or a value that must precede it.
+    /// Returns the next event for this client. Pending values, such as `connected` or `gap`, are returned
+    /// first.
     package mutating func nextEvent(in table: ConnectionTable) -> Payload? {
         if let value = pending.popFirst() {
             // Release the slice's storage, which may still hold a presence snapshot.

@@ -71,7 +71,7 @@ package struct ConnectionDraft: Sendable {
         }
     }
 
-    /// - Returns: nil if the audience is empty.
+    /// Resolves an audience to its recipients, or returns nil if the audience is empty.
     private func recipients(_ audience: ConnectionAudience) -> Recipients? {
         let (own, total) = ((joining ?? sender)?.ordinal, count + (joining == nil ? 0 : 1))
         switch audience {

@@ -57,9 +57,10 @@ package struct ConnectionEvent: Hashable, Sendable {
 
     // MARK: Coding
 
-    ///     1 | number | 1 | excluded ordinal? | value
-    ///     1 | number | 2 | count | differences between ordinals | value
-    ///     1 | number | 3 | id u64 | connection number | ordinal | reason
+    /// Encodes the event in one of three layouts, each of which starts with the version:
+    /// - `1 | number | 1 | excluded ordinal? | value`
+    /// - `1 | number | 2 | count | differences between ordinals | value`
+    /// - `1 | number | 3 | id u64 | connection number | ordinal | reason`
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: byteCount)
         writer.byte(1)

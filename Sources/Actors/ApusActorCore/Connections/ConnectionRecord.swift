@@ -34,7 +34,8 @@ package struct ConnectionRecord: Hashable, Sendable {
     package var state: [UInt8] = []
     /// The connection's presence as JSON, or nil if it has none.
     package var presence: [UInt8]?
-    /// Among the connections of one user, the highest revision provides the user's presence.
+    /// Orders presence updates. If a user has several connections, the presence with the highest revision is
+    /// used.
     package var presenceRevision: UInt64 = 0
     /// The reason that the connection ended, or nil while it is open. The record is kept until `onDisconnect`
     /// has run.

@@ -13,7 +13,8 @@ package enum ConnectionChange: Hashable, Sendable {
     /// A transient signal, which is delivered but not stored.
     case signal(Payload, to: Recipients)
 
-    /// Connections and events share one item space. The first byte of an identifier separates them.
+    /// Returns the storage ID of a connection. The first byte distinguishes connections from events, which
+    /// share the same item space.
     private static func recordID(_ ordinal: UInt64) -> [UInt8] { [0] + TurnOperation.itemID(ordinal) }
     private static func eventID(_ number: UInt64) -> [UInt8] { [1] + TurnOperation.itemID(number) }
 

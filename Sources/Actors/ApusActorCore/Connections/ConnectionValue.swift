@@ -3,9 +3,9 @@ import ApusProtocol
 
 /// Encodes the values of a connection's streamed reply. docs/reference/protocol.md describes them.
 package enum ConnectionValue {
-    /// The client has missed events that the replay log no longer has.
+    /// Notifies the client that it missed events that are no longer in the replay log.
     static let gap = Payload(#"{"type":"gap"}"#)
-    /// Carries only a position.
+    /// An empty value that only advances the client's resume position.
     static let checkpoint = Payload(#"{"type":"checkpoint"}"#)
 
     static func connected(_ record: ConnectionRecord) -> Payload {
@@ -16,7 +16,7 @@ package enum ConnectionValue {
         .object(["type": "event", "name": name, "payload": JSONValue.encoded(payload)])
     }
 
-    /// - Parameter sender: nil if the actor sends the signal.
+    /// Encodes a signal. `sender` is nil if the signal comes from the actor itself.
     package static func signal(
         _ name: String, _ payload: [UInt8], from sender: ConnectionRecord?
     )
@@ -29,7 +29,7 @@ package enum ConnectionValue {
         return .object(signal + ["id": sender?.id.description, "user": sender?.user])
     }
 
-    /// - Parameter users: a nil value means that the user has left.
+    /// Encodes a presence update. An entry with a nil value means that the user has left.
     static func presence(
         _ users: ArraySlice<(user: String, value: [UInt8]?)>, isReset: Bool, hasMore: Bool
     )

@@ -16,7 +16,7 @@ package struct PresenceFeed: Sendable {
     private var batches: Deque<Payload> = []
     private var retainedBytes = 0
     private var cachedSnapshot: [Payload]?
-    /// The number of batches so far.
+    /// The index of the next batch, which equals the number of batches published so far.
     private(set) var end: UInt64 = 0
     private(set) var flushCount: UInt64 = 0
 
@@ -26,7 +26,7 @@ package struct PresenceFeed: Sendable {
 
     package var hasChanges: Bool { !changedUsers.isEmpty }
 
-    /// Notes that a connection is about to be added, updated or ended.
+    /// Marks the users whose presence may change when `record` is applied.
     package mutating func note(_ record: ConnectionRecord, replacing old: ConnectionRecord?) {
         if record.ending == nil, record.user.exact == old?.user.exact, record.presence == old?.presence {
             return
@@ -63,14 +63,14 @@ package struct PresenceFeed: Sendable {
         }
     }
 
-    /// The state after the last batch.
+    /// Returns the encoded presence of all users as of the last flush.
     mutating func snapshot() -> [Payload] {
         let values = cachedSnapshot ?? Self.encode(published.map { ($0.text, $1) }, isSnapshot: true)
         cachedSnapshot = values
         return values
     }
 
-    /// - Returns: nil if the batch is no longer kept.
+    /// Returns the batch at `index`, or nil if it has been evicted.
     func batch(at index: UInt64) -> Payload? {
         end - index <= batches.count ? batches[batches.count - Int(end - index)] : nil
     }

@@ -22,7 +22,7 @@ package struct LimitEntry: Hashable, Sendable {
     package internal(set) var sequence: UInt64 = 0
     package internal(set) var isHolder = false
 
-    /// Stored in version 2 of the encoding; nil for a step that arrived before format version 4.
+    /// The limit that the step declared, or nil if the step arrived before format version 4.
     package var demand: LimitDemand?
     /// The group's position in the round-robin order, if this step is its first and it differs from
     /// `sequence`.
@@ -36,7 +36,7 @@ package struct LimitEntry: Hashable, Sendable {
         (self.step, self.cost, self.since) = (step, cost, since)
     }
 
-    /// The step's cost for each rate. A rate that only other steps declare counts the step once.
+    /// Returns the step's cost for each of `rates`. The cost is 1 for a rate that this step did not declare.
     func costs(for rates: [LimitRule.Rate]) -> [UInt64] {
         guard let demand else { return rates.indices.map { $0 == 0 ? cost : 1 } }
         return demand.rule.indices(matching: rates).map { $0.map { demand.costs[$0] } ?? 1 }

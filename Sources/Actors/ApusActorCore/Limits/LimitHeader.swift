@@ -32,21 +32,25 @@ package struct LimitHeader: Hashable, Sendable {
         return rule
     }
 
-    /// The rates by which windows and costs are identified.
+    /// The rates used to match windows and step costs: the declared rates, or the override if none are
+    /// declared.
     var countedRates: [LimitRule.Rate] { declared.falling(backTo: override).rates }
 
-    /// How long each window keeps a grant. A declared period still counts, because a reset returns to it.
+    /// How long each window retains a grant. This is the longer of the effective and declared periods,
+    /// because the override can be removed at any time.
     private var retentionMicros: [UInt64] {
         zip(rule.rates, countedRates).map { max($0.periodMicros, $1.periodMicros) }
     }
 
-    /// When the usage and the pause have ended, or else the receipts; 0 if there are none.
+    /// The time at which all rate usage and any pause have expired. If there is neither, this is the expiry
+    /// of the last receipt, or 0.
     var end: UInt64 {
         let end = zip(windows, retentionMicros).map { $0.end(after: $1) }.reduce(pausedUntil, max)
         return end > 0 ? end : receipts.last?.expiresAt ?? 0
     }
 
-    /// Changes the settings. Each rate keeps its usage, and a changed rate loses its debt.
+    /// Replaces the declared and overridden bounds, preserving the usage of each rate. If a rate changes, any
+    /// extra delay from a cost that exceeded the old rate is cancelled.
     mutating func set(declared: LimitRule, override: LimitRule, at now: UInt64) {
         guard declared != self.declared || override != self.override else { return }
         expire(at: now)
@@ -67,7 +71,7 @@ package struct LimitHeader: Hashable, Sendable {
         if pausedUntil <= now { pausedUntil = 0 }
     }
 
-    /// Version 2 adds the windows of further rates, and the receipts.
+    /// Encodes the header. Version 2 is used only if there are several rates or any receipts.
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 32)
         let version: UInt8 = windows.count > 1 || !receipts.isEmpty ? 2 : 1

@@ -11,7 +11,7 @@ package enum LimitMessage: Hashable, Sendable {
     /// Queries the status of the `acquire` with this message number. The response is a repeated grant, or
     /// `lostReply` if the step is unknown. There is no response while the step is queued.
     case check(number: UInt64)
-    /// The form of `acquire` from format version 4 on.
+    /// Replaces `acquire` in format version 4 and later.
     case demand(step: String, LimitDemand)
     /// Repeats the demand of a waiting step after a restart, which may have changed the step's code.
     case redeclare(number: UInt64, LimitDemand)
@@ -23,7 +23,8 @@ package enum LimitMessage: Hashable, Sendable {
     package static let action = "apus:limit"
     /// The action of the messages that travel in `MessageFlow.limit`.
     package static let flowAction: String = "apus:limit-flow"
-    /// Added to the numbers of that flow, to distinguish them from the numbers of the request flow.
+    /// The offset added to message numbers in `MessageFlow.limit`, so that they cannot collide with those in
+    /// the request flow.
     package static let flowOffset: UInt64 = 1 << 48
     private static let version: UInt8 = 1
 

@@ -69,7 +69,7 @@ package struct LimitQueue: Sendable {
         if entry.demand?.costs.isEmpty != true { declarers.rate += change }
     }
 
-    /// The first waiting steps.
+    /// Returns up to `count` waiting steps, in the order in which they will be granted.
     func next(_ count: Int) -> [LimitEntry] {
         var (order, entries) = (order, [LimitEntry]())
         while entries.count < count, let entry = order.first.flatMap(waiter) {
@@ -165,7 +165,7 @@ package struct LimitQueue: Sendable {
         header.set(declared: header.declared, override: rule.falling(backTo: header.override), at: now)
     }
 
-    /// Removes the overrides, and ends a pause and any debt.
+    /// Removes the overrides, ends any pause, and cancels the extra delay from costs that exceeded a rate.
     package mutating func reset(at now: UInt64) {
         header.set(declared: header.declared, override: LimitRule(), at: now)
         header.pausedUntil = 0
@@ -186,7 +186,8 @@ package struct LimitQueue: Sendable {
 
     // MARK: Granting
 
-    /// - Parameter canNotify: whether a grant can be sent to a partition now.
+    /// Grants slots to as many waiting steps as the bounds allow. `canNotify` returns whether a grant can be
+    /// sent to the given partition now.
     package mutating func advance(at now: UInt64, canNotify: (PartitionID) -> Bool) -> Progress {
         var progress = Progress()
         let (concurrency, rates) = bounds

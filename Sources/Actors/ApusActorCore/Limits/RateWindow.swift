@@ -35,10 +35,11 @@ struct RateWindow: Hashable, Sendable {
         buckets.removeAll { $0.last + micros <= now }
     }
 
-    /// Makes an excessive cost count for one period from its grant, like any other cost.
+    /// Cancels the extra delay from costs that exceeded the rate, so that they expire one period after their
+    /// grant.
     mutating func cancelDebt(at now: UInt64) {
         for index in buckets.indices where buckets[index].last > now {
-            // Earlier releases did not store the time of such a grant.
+            // In data written by earlier releases, `first` can also be in the future.
             buckets[index].first = min(buckets[index].first, now)
             buckets[index].last = buckets[index].first
         }

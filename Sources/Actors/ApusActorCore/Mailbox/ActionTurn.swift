@@ -12,7 +12,7 @@ package struct ActionTurn: Hashable, Sendable {
         case given(String)
     }
 
-    /// When it was committed, microseconds since 1970.
+    /// The commit time, in microseconds since 1970.
     package var time: UInt64
     /// The turn's encoded result.
     package var value: [UInt8]

@@ -32,15 +32,15 @@ package struct DeduplicationCore: Sendable {
 
     /// The value stored under an idempotency key or a deduplication key.
     package struct Entry: Hashable, Sendable {
-        /// Nil if the key is bound to a request that has no stored outcome.
+        /// The request's outcome, or nil if the key is bound to a request whose outcome is not stored.
         package var outcome: Outcome?
-        /// Microseconds since 1970.
+        /// When the entry was recorded, in microseconds since 1970.
         package var time: UInt64
         /// The fingerprint of the original request. Nil for deduplication keys and for keys stored before
         /// format version 3.
         package var fingerprint: RequestFingerprint?
 
-        /// Whether the entry is past its retention, and only waits for the next sweep.
+        /// Returns whether the entry is older than the retention period.
         package func isExpired(at now: UInt64) -> Bool { now > time && now - time > retentionMicros }
     }
 
@@ -51,7 +51,7 @@ package struct DeduplicationCore: Sendable {
     /// The minimum advance of a session's watermark, so that not every record has to store it.
     package static let trimStep: UInt64 = 64
     package static let keyBytesMax = 255
-    /// Approximately how much of a record one call of `sweep` may fill.
+    /// The approximate maximum number of bytes that one call to `sweep` adds to a record.
     package static let sweepBytesMax = 256 << 10
 
     private struct Session: Sendable {

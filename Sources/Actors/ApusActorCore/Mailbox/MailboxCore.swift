@@ -13,7 +13,7 @@ package struct MailboxCore: Sendable {
 
     package func count(in queue: String) -> Int { queues[queue]?.count ?? 0 }
 
-    /// How many waiting messages each queue has, by name.
+    /// The number of messages in each non-empty queue, sorted by queue name.
     package var counts: [(queue: String, count: Int)] {
         queues.filter { $0.value.count > 0 }.map { ($0.key, $0.value.count) }.sorted { $0.queue < $1.queue }
     }
@@ -59,7 +59,7 @@ package struct MailboxCore: Sendable {
         queues[name].map { (Array($0.hidden) + $0.ready).sorted { $0.number < $1.number } } ?? []
     }
 
-    /// The messages that have moved to a dead-letter queue or back, with their origins, in no order.
+    /// The current and original numbers of the messages that were moved to or from a dead-letter queue.
     package var movedMessages: [(number: UInt64, origin: UInt64)] {
         queues.values.flatMap { Array($0.hidden) + $0.ready }.compactMap { message in
             message.origin.map { (message.number, $0) }
@@ -106,10 +106,9 @@ package struct MailboxCore: Sendable {
         Set(queues.values.flatMap { $0.ready.map(\.number) + $0.hidden.map(\.number) })
     }
 
-    /// Removes a message from its queue.
     package mutating func remove(_ message: QueuedMessage) { queues[message.queue]?.remove(message) }
 
-    /// Removes messages whose queues are not known, in one pass over all messages.
+    /// Removes the messages with the given numbers by scanning all queues.
     package mutating func remove(numbers: Set<UInt64>) {
         if !numbers.isEmpty { _ = removeAll { numbers.contains($0.number) } }
     }

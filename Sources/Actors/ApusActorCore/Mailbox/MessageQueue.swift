@@ -7,7 +7,7 @@ struct MessageQueue: Sendable {
     private(set) var ready: Deque<QueuedMessage> = []
     /// Delayed messages, in the order in which they become ready.
     private(set) var hidden: Deque<QueuedMessage> = []
-    /// For each priority, the place of the last message whose delay has ended.
+    /// For each priority, the delivery position of the delayed message that most recently became available.
     private var lastPlaces: [UInt8: UInt64] = [:]
     /// A lower bound on the `availableAt` of all messages.
     private var earliestArrival = UInt64.max
@@ -83,7 +83,8 @@ struct MessageQueue: Sendable {
         return expired
     }
 
-    /// - Returns: the changed message; nil if it is not in this queue.
+    /// Sets the request that awaits a message's completion. Returns the updated message, or nil if it is not
+    /// in this queue.
     mutating func setRequester(_ requester: [UInt8], of number: UInt64) -> QueuedMessage? {
         if let index = ready.firstIndex(where: { $0.number == number }) {
             ready[index].requester = requester

@@ -14,7 +14,7 @@ package struct QueuedMessage: Hashable, Sendable {
     package var number: UInt64
     package var queue: String
     package var body: [UInt8]
-    /// Microseconds since 1970.
+    /// When the message was enqueued, in microseconds since 1970.
     package var enqueuedAt: UInt64
     /// The deduplication ID of the request that awaits this message's completion, if any.
     package var requester: [UInt8]?
@@ -24,14 +24,14 @@ package struct QueuedMessage: Hashable, Sendable {
     package var priority: UInt8
     /// The delivery count, starting at 1.
     package var delivery: UInt64
-    /// A hash of the deduplication or idempotency key under which it was sent; 0 if there was none.
+    /// A hash of the message's deduplication or idempotency key, or 0 if it has none.
     package var keyHash: UInt64
-    /// The encoded `RequestContext` of the client that sent it; nil if there is none.
+    /// The encoded `RequestContext` of the client that sent the message, if any.
     package var sender: [UInt8]?
     /// The message's number before its first move to or from a dead-letter queue, or nil if it never moved.
     package var origin: UInt64?
 
-    /// The former `visibleAt` of a message whose delay has ended. It is stored as `visibleAt`.
+    /// The original value of `visibleAt`, kept after the delay ends so that `encoded()` can still write it.
     private var revealedAt: UInt64 = 0
     /// For a message whose initial delay has ended, the message number after which it is delivered.
     private var place: UInt64?
@@ -66,7 +66,8 @@ package struct QueuedMessage: Hashable, Sendable {
     package var availableAt: UInt64 { max(enqueuedAt, visibleAt, revealedAt) }
 
     /// Makes a delayed message available.
-    /// - Parameter last: the place of the message that was due before it, which it must not overtake.
+    /// - Parameter last: The delivery position of the previous delayed message, which this message must not
+    ///   overtake. It is updated to this message's position.
     mutating func reveal(after last: inout UInt64) {
         (revealedAt, visibleAt) = (visibleAt, 0)
         // A redelivered message returns to its original place.

@@ -25,7 +25,7 @@ package struct CronExpression: Hashable, Sendable {
 
     package init(_ text: String) throws(Fault) {
         self.text = text.split(whereSeparator: \.isWhitespace).joined(separator: " ")
-        // Word processors write dashes in place of hyphens.
+        // Accept en and em dashes, which word processors substitute for hyphens.
         let plain = self.text.replacing("\u{2013}", with: "-").replacing("\u{2014}", with: "-").uppercased()
         let words = try Self.fields(of: plain.replacing(", ", with: ","), in: text)
         var fields: [CronField.Values] = []

@@ -4,7 +4,7 @@ enum CronField {
 
     /// The values that a field matches.
     struct Values: Hashable, Sendable {
-        /// One bit for each number.
+        /// A bit set in which bit `n` is set if the field matches the value `n`.
         var bits: UInt64 = 0
         var relativeDays: Set<RelativeDay> = []
         /// Whether the field uses syntax that nodes before format version 3 cannot parse.
@@ -52,7 +52,7 @@ enum CronField {
         }
     }
 
-    /// - Parameter word: the field in upper case.
+    /// Parses the text of this field, which must already be in upper case.
     func parse(_ word: String) throws(Problem) -> Values {
         var values = Values()
         for part in word.split(separator: ",", omittingEmptySubsequences: false) {
@@ -103,7 +103,7 @@ enum CronField {
         var step = 1
         if sides.count == 2 {
             guard let number = Int(sides[1]), 1...cycle ~= number else {
-                // Other implementations run `*/90` every 60 minutes, which is never what its author means.
+                // Reject oversized steps. Other implementations silently run `*/90` every 60 minutes.
                 let advice = Int(sides[1]) ?? 0 > cycle ? "; use schedule(every:) for a longer interval" : ""
                 throw problem("step \"\(sides[1].prefix(20))\" must be from 1 to \(cycle)\(advice)")
             }

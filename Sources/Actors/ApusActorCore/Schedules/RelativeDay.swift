@@ -13,7 +13,7 @@ enum RelativeDay: Hashable, Sendable {
     /// `FRIL` is the last Friday of the month.
     case last(weekday: Int)
 
-    /// - Parameter length: the number of days in the month.
+    /// Returns whether the given day matches, in a month that has `length` days.
     func matches(day: Int, weekday: Int, length: Int) -> Bool {
         switch self {
         case .beforeEnd(let days): return day == length - days

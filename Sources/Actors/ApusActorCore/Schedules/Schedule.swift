@@ -30,7 +30,7 @@ package struct Schedule: Hashable, Sendable {
     /// The maximum UTF-8 length of a name.
     package static let nameBytesMax = 128
 
-    /// Unique within the actor.
+    /// The schedule's name, which is unique within the actor.
     package var name: String
     package var action: String
     /// The action's input as JSON.
@@ -106,7 +106,7 @@ package struct Firing: Hashable, Sendable {
     package enum Outcome: Hashable, Sendable {
         /// The action has begun, and its end is not recorded.
         case running
-        /// The output is JSON, or nil if it was too large to store.
+        /// The action succeeded. `output` is its JSON result, or nil if that was too large to store.
         case completed(output: [UInt8]?)
         case failed(String)
         /// The firing was skipped because the previous one was still running.

@@ -2,7 +2,7 @@ import ApusBase
 
 /// Validation of time zones, and correction of due times after the rules of a zone change.
 extension ScheduleRule {
-    /// The largest change of a UTC offset for which an earlier occurrence is restored.
+    /// How far before a stored due time to search for an occurrence after a time zone's rules change.
     private static let correctionMax = Duration.seconds(3 * 3600)
 
     /// Whether the zone has no file on this system, so that Foundation's possibly outdated rules apply.

@@ -4,7 +4,7 @@ import ApusBase
 package enum ScheduleRule: Hashable, Sendable {
     case once(at: Timestamp)
     case every(Duration, from: Timestamp)
-    /// `timeZone` is an IANA name or a UTC offset.
+    /// Fires according to a cron expression. `timeZone` is an IANA name or a UTC offset.
     case cron(CronExpression, timeZone: String)
 
     /// The minimum interval of a recurring schedule.

@@ -17,14 +17,14 @@ package struct ScheduleTable: Sendable {
         case delete(id: [UInt8])
     }
 
-    /// Keyed by storage identifier, so that names are compared as bytes.
+    /// The schedules, keyed by storage identifier so that names are compared as bytes.
     package private(set) var schedules: [[UInt8]: Schedule] = [:]
     /// The running and recent firings, ordered by number.
     package private(set) var firings: [Firing] = []
     /// The firings that this activation has started and not yet ended.
     private var inProgress: Set<UInt64> = []
 
-    /// The invocations that the code of this activation cannot perform, each with the reason.
+    /// The invocations that the deployed code cannot run, mapped to the reason.
     private var blocked: [Invocation: String] = [:]
 
     /// An action and its input.
@@ -35,7 +35,6 @@ package struct ScheduleTable: Sendable {
 
     package init() {}
 
-    /// The schedule with that name.
     package subscript(name: String) -> Schedule? { schedules[Self.id(name)] }
 
     package var isEmpty: Bool { schedules.isEmpty && firings.isEmpty }
@@ -65,7 +64,7 @@ package struct ScheduleTable: Sendable {
         return [.put(id: Self.id(schedule.name), schedule.encoded())]
     }
 
-    /// - Returns: no changes if there is no schedule with this name.
+    /// Removes a schedule and returns the changes to store, which are empty if the schedule does not exist.
     package mutating func cancel(_ name: String) -> [Change] {
         schedules.removeValue(forKey: Self.id(name)) == nil ? [] : [.delete(id: Self.id(name))]
     }
@@ -190,7 +189,8 @@ package struct ScheduleTable: Sendable {
         return schedules[Self.id(schedule.name)].map { [.put(id: Self.id($0.name), $0.encoded())] } ?? []
     }
 
-    /// Stores a firing that outlasts its turn, so that a later activation can restart it.
+    /// Returns the change that stores a running asynchronous firing, so that a later activation can restart
+    /// it.
     package func started(_ firing: Firing) -> [Change] {
         [.put(id: Self.id(firing.number), firing.encoded())]
     }
@@ -233,7 +233,8 @@ package struct ScheduleTable: Sendable {
         blocked.isEmpty ? nil : pendingInvocations.compactMap { blocked[$0] }.min()
     }
 
-    /// The invocations that `next` chooses between.
+    /// Returns the invocations that could fire next: the first interrupted firing and the earliest due
+    /// schedule.
     package func candidates(at now: Timestamp) -> [Invocation] {
         [interrupted?.invocation, firstDue(at: now)?.invocation].compactMap { $0 }
     }

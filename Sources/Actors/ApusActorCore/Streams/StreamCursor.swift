@@ -2,7 +2,7 @@ import ApusProtocol
 
 /// The position of one reader. It holds no events, so a slow reader costs no memory.
 package struct StreamCursor: Sendable {
-    /// The offset of the last event that the reader has.
+    /// The offset of the last event delivered to the reader.
     package private(set) var offset: StreamOffset
     /// The last index that was examined.
     private var index: UInt64

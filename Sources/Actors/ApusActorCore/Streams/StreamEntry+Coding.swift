@@ -1,7 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// The stored form: the version, the content, and the checksum of the event's offset.
+/// Binary encoding for storage. An encoded event consists of a version, the content and the offset's
+/// checksum.
 extension StreamEntry {
     private static let version: UInt8 = 1
     /// The abandonment reasons, indexed by their stored codes. Do not reorder them.

@@ -14,9 +14,9 @@ package struct StreamSettings: Hashable, Sendable {
     }
 }
 
-/// The stored summary of one stream. Each event is an item of its own.
+/// The stored metadata of a stream. Events are stored as separate items.
 ///
-/// The header is not rewritten for every value, so an open stream may have values after `last` in storage.
+/// The header is not rewritten for every value, so an open stream may have stored values after `last`.
 package struct StreamHeader: Hashable, Sendable {
     package enum State: UInt8, Sendable {
         case open = 0
@@ -38,10 +38,10 @@ package struct StreamHeader: Hashable, Sendable {
     }
 
     package var settings: StreamSettings
-    /// Identifies the stream in the identifiers of its events.
+    /// The stream's numeric ID, which prefixes the storage keys of its events.
     package var number: UInt64
     package var state = State.open
-    /// The offset before the first event since the stream was last opened.
+    /// The offset that precedes the first event. It is reset when the stream is reopened.
     package var start: StreamOffset
     /// The offset before the oldest retained event.
     package var oldest: StreamOffset

@@ -10,7 +10,7 @@ package struct StreamLog: Sendable {
     package typealias Fetch = (_ from: [UInt8], _ through: [UInt8]) throws -> [(id: [UInt8], body: [UInt8])]
 
     package internal(set) var header: StreamHeader
-    /// The last event whose record is committed. Readers outside the actor receive nothing later.
+    /// The offset of the last committed event. External readers never receive events beyond it.
     package internal(set) var committed: StreamOffset
     private var recent: [StreamEntry] = []
     /// The index of `header.last` in the stored header.

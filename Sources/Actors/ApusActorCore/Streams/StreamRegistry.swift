@@ -91,7 +91,8 @@ package struct StreamRegistry: Sendable {
         for (name, offset) in marks { streams[name]?.forget(through: offset.index) }
     }
 
-    /// Whether the mark belongs to the stream that has this name now, and not to an evicted stream.
+    /// Returns whether `mark` is ahead of the stream's committed offset. This excludes stale marks from an
+    /// evicted stream that had the same name.
     private func isCurrent(_ mark: StreamOffset, in name: String) -> Bool {
         streams[name].map { $0.committed.index < mark.index } ?? false
     }
@@ -226,14 +227,14 @@ package struct StreamRegistry: Sendable {
             }
             setState(.open, of: name)
             for attempt in rewound { append(.abandoned(attempt: attempt, reason: .rewound), to: name) }
-            // The repeated code may never write to this stream, so it stays closed until then.
+            // Keep the stream closed until the next write, because the rewound run may never write to it.
             if isFinished { finish(name, end ?? .finished, as: .rewound, at: header.endedAt) }
         }
     }
 
     // MARK: Retention
 
-    /// When `expire` next has work to do.
+    /// The earliest time at which an ended stream expires.
     package var nextExpiry: UInt64? { streams.values.lazy.compactMap(\.header.expiry).min() }
 
     /// Deletes the events of expired streams. The headers remain, so that readers receive `stream.expired`.

@@ -49,7 +49,8 @@ extension ActorRequest {
             }
         var input = operation.input
         if case .steer(var steering) = operation {
-            // A retried bulk command lists its actors again, and finds the runs that it has restarted.
+            // Ignore the condition. A retried bulk command recomputes it from runs that the first try
+            // restarted.
             steering.condition = CommandCondition()
             input = steering.document
         }
@@ -58,7 +59,8 @@ extension ActorRequest {
 
     fileprivate func isRetry(of entry: DeduplicationCore.Entry) -> Bool {
         if let first = entry.fingerprint { return first.matches(fingerprint) }
-        // Before format version 3 only the outcome was stored. It still shows the kind of operation.
+        // Entries from before format version 3 have no fingerprint, so check that the stored outcome is
+        // possible for this operation.
         switch entry.outcome {
         case .message: return operation.canReturn(.timedOut)
         case .reply(let bytes):

@@ -7,7 +7,7 @@ import ApusProtocol
 /// `ActorCommit.seal` passes each record through `admit`. Turns and management commands also run this check
 /// in advance, so that they can fail before they change anything in memory.
 struct RecordAdmission {
-    /// The largest record of an actor. The rest of a journal record is reserved for `Shard.append`.
+    /// The maximum size of an actor's record. It leaves room for the operations that `Shard.append` adds.
     static let recordBytesMax = JournalRecord.bodyBytesMax - (64 << 10)
     static let operationsMax = TurnBody.operationsMax / 2
     /// The maximum bytes that one turn may write. The rest of the record is reserved for the run's status and
@@ -85,8 +85,8 @@ struct RecordAdmission {
         }
     }
 
-    /// The oldest format version that can hold the operation; nil for version 1. Every stored value begins
-    /// with the version of its encoding, so a new encoding counts as version 4 without a change here.
+    /// Returns the minimum format version that the operation requires, or nil for version 1. The result is
+    /// derived from the encoding version in the value's first byte. Unlisted encodings require version 4.
     static func format(of operation: TurnOperation) -> (version: FormatVersion, feature: Feature)? {
         func format(
             _ value: [UInt8], v1: UInt8, v2: UInt8, v3: UInt8
@@ -141,7 +141,7 @@ extension TurnOperation {
 
     fileprivate var isCreation: Bool { if case .create = self { true } else { false } }
 
-    /// Names the operation in an error message.
+    /// A description of the operation, for error messages.
     fileprivate var subject: String {
         switch self {
         case .changeDatabase, .put(.page, _, _): "writing to the actor's database"
@@ -161,7 +161,7 @@ extension [TurnOperation] {
 }
 
 extension ActorError {
-    /// The data does not fit into a journal record. Nothing was changed.
+    /// Returns the error for a change that was rejected because it does not fit in a journal record.
     static func recordTooLarge(_ subject: String, limit: Int) -> ActorError {
         var error = tooLarge(subject, limit: limit)
         error.message += "; use smaller values, or spread the data over several turns"

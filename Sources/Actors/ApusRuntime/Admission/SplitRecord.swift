@@ -32,9 +32,9 @@ package enum SplitRecord {
         }
     }
 
-    /// The item space of staged parts. Despite its name, no release stores anything else in it.
+    /// The item space that stores staged parts. It reuses `completion`, which has no other use.
     static let space = ItemSpace.completion
-    /// A part is at most this large, unless it consists of a single operation.
+    /// The maximum size of a part. A part that contains a single operation can be larger.
     private static let partBytes = 4 << 20
 
     /// Whether the record exceeds a limit of the journal.

@@ -2,9 +2,9 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// The work of a shard that waits for the cluster's format version to rise.
+/// Tracks the work on a shard that is blocked until the cluster's format version is upgraded.
 ///
-/// The list is not stored. A new owner tries the same work again, and so fills its own list.
+/// The list is not persisted. A new partition owner rebuilds it by retrying the same work.
 struct UpgradeWaitlist {
     /// The waiting work of one actor.
     struct Entry {
@@ -13,7 +13,8 @@ struct UpgradeWaitlist {
         var resumesRun = false
         /// Whether `onWake` failed and must run again.
         var repeatsWakeHook = false
-        /// How often the actor's code has crashed. Format version 1 cannot store this count or `quarantine`.
+        /// The number of times that the actor's code has crashed. It is kept here because format version 1
+        /// cannot store it.
         var strikes = 0
         var quarantine: Parking?
     }
@@ -23,7 +24,7 @@ struct UpgradeWaitlist {
 
     private(set) var actors: [Shard.TimerKey: Entry] = [:]
     private var calls: [() -> Void] = []
-    /// The lowest version that some of the work waits for; nil if the list is empty.
+    /// The lowest format version that any entry requires, or nil if the list is empty.
     private(set) var awaited: FormatVersion?
     /// The earliest time of the next version check, in microseconds of the monotonic clock.
     private var nextCheck: UInt64 = 0
@@ -46,7 +47,8 @@ struct UpgradeWaitlist {
         awaited == nil ? timer : min(timer ?? .max, reading.wall.rawValue + Self.checkInterval)
     }
 
-    /// Empties the list if the version has risen. Work that needs a still newer version adds itself again.
+    /// Removes and returns all entries once `version` reaches `awaited`. An entry that needs an even newer
+    /// version is added again when it is retried.
     mutating func takeIfReached(
         _ version: FormatVersion, at now: UInt64
     ) -> (actors: [(key: Shard.TimerKey, value: Entry)], calls: [() -> Void])? {

@@ -40,7 +40,7 @@ final class ConnectionGroup: @unchecked Sendable {
     let actor: ActorID
     private(set) var table: ConnectionTable
     private let rules: ConnectionRules
-    /// Nil after `close`.
+    /// The partition that owns the actor, or nil after `close`.
     private var partition: OwnedPartition?
     private var readers: [UInt64: Reader] = [:]
     /// The readers that receive presence.
@@ -54,7 +54,7 @@ final class ConnectionGroup: @unchecked Sendable {
     private var sinceCheckpoint = (events: 0, bytes: 0)
     private var nextFlush = Timestamp(rawValue: 0)
     private var isFlushPosted = false
-    /// No expiry is requested before this time; the distant future while a request is in progress.
+    /// The earliest time of the next expiry request. It is `distantFuture` while a request is in progress.
     private var nextExpiry = Timestamp(rawValue: 0)
     private var scheduled: Timestamp?
 
@@ -112,7 +112,7 @@ final class ConnectionGroup: @unchecked Sendable {
 
     private func startGrace(_ id: ConnectionID) { grace.start(id, until: now + rules.options.gracePeriod) }
 
-    /// Sends the values that the reader lacks, as far as its credit allows.
+    /// Sends pending values to the reader until it runs out of flow-control credit.
     private func advance(_ reader: Reader) {
         if reader.isCaughtUp { reader.cursor.skip(through: delivered) }
         while reader.output.hasCredit, let value = reader.cursor.next(in: table, &feed) {

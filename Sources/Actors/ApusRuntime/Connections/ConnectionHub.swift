@@ -95,7 +95,7 @@ final class ConnectionHub {
 
     // MARK: Changes
 
-    /// Takes over the stored connections of an actor, unless the hub has them already.
+    /// Starts tracking an actor's stored connections, unless they are already tracked.
     func add(_ table: ConnectionTable, of address: ActorAddress, _ id: ActorID) {
         if !table.open.isEmpty { _ = group(of: address, id, startingWith: table) }
     }

@@ -7,7 +7,8 @@ import Logging
 /// The actor stays in a turn until the driver is done, but no thread is held. If the epoch ends or the node
 /// stops, the driver simply stops: the next activation finds the marker and cleans up.
 final class StagingDriver {
-    /// The driver writes one batch while the state store applies the previous one.
+    /// The number of records in a batch. One batch is written while the state store applies the previous
+    /// batch.
     private static let recordsPerBatch = 4
 
     private let database: DatabasePart

@@ -2,8 +2,8 @@ import ApusActorCore
 import ApusBase
 import DequeModule
 
-/// Selects the waiting claims that their limits must confirm, because a forced promotion can lose a request
-/// or its grant.
+/// Selects waiting claims to verify with their limits, because a forced promotion can lose a slot request or
+/// its grant.
 ///
 /// A limit grants each group in order of arrival, so a lost claim becomes the partition's oldest for its key
 /// and group. Only that claim is checked regularly. If it was lost, all claims for the key are checked.

@@ -80,7 +80,7 @@ struct ClaimChanges {
         .ofPartition(.put(.claim, id: TurnOperation.itemID(claim.sequence), claim.record.encoded()))
     }
 
-    /// - Returns: the message's number; 0 if the claim has no limit.
+    /// Sends a message to the claim's limit. Returns the message number, or 0 if the claim has no limit.
     private static func send(
         _ message: LimitMessage, to key: String?, for claim: StepClaim, in body: inout TurnBody,
         _ outbox: Outbox

@@ -2,18 +2,18 @@ import ApusActorCore
 import ApusBase
 import DequeModule
 
-/// The starts of child runs that wait for room in a shard's backlog, in order of arrival.
+/// A FIFO queue of child run starts that are deferred until the shard's step backlog has room.
 ///
-/// A start is a stored call, so it survives failovers and does not block its stream.
-/// Its parent waits for the response and hibernates.
+/// Each start is a stored call, so it survives failover and does not block its message stream. The parent run
+/// can hibernate while it waits for the response.
 final class DeferredStarts {
     private typealias Call = (message: ActorMessage, place: InboxPosition)
 
-    /// For each child, its start and the calls that followed the start.
+    /// The deferred calls to each child, beginning with the call that starts it.
     private var calls: [ActorAddress: [Call]] = [:]
     /// The children in order of arrival. May contain children that have already been released.
     private var order = Deque<ActorAddress>()
-    /// Children that are being created, and whose first steps are therefore not in the backlog yet.
+    /// The number of children that are being created and whose first steps are not yet in the backlog.
     private(set) var starting = 0
 
     var count: Int { calls.count }
@@ -34,7 +34,7 @@ final class DeferredStarts {
         partition.shard.whenCommitted(partition, .callback { _ in self.starting -= 1 })
     }
 
-    /// Releases the oldest starts.
+    /// Starts up to `room` deferred children, oldest first.
     func release(upTo room: Int, on shard: Shard) {
         var room = room
         while room > 0, let child = order.popFirst() {
@@ -56,7 +56,7 @@ final class DeferredStarts {
         }
     }
 
-    /// Forgets the calls of a partition, which reads them from storage when it is served again.
+    /// Drops a partition's deferred calls. The partition reloads them from storage when it resumes serving.
     func removeAll(of partition: OwnedPartition) {
         guard !order.isEmpty || !calls.isEmpty else { return }
         calls = calls.filter { $0.value.first?.place.partition !== partition }

@@ -2,9 +2,11 @@ import ApusActorCore
 import ApusBase
 import DequeModule
 
-/// Replays the runs that waited for a limit when the epoch began, because a deploy may have changed it.
+/// Wakes the runs that were already waiting for a limit when the epoch began, so that they pick up limits
+/// that a deployment has changed.
 ///
-/// Most epochs begin without a deploy, so only a few runs wake each second until one drops its claim.
+/// Most epochs do not follow a deployment, so only a few runs are woken per second. The batch size grows when
+/// replayed runs drop their claims, which indicates changed code.
 final class InheritedClaims {
     private static let batchSizes: ClosedRange<Int> = 2...64
     private static let intervalMicros: UInt64 = 1_000_000
@@ -33,7 +35,7 @@ final class InheritedClaims {
         while batch.count < size, let claim = pending.popFirst() {
             guard claim.isInherited, claim.phase == .waitingForLimit else { continue }
             batch.append(claim)
-            // One job for each actor, because its code may trap.
+            // Wake each actor in a separate job, because its code may trap.
             partition.shard.post {
                 guard partition.isServing, !partition.shard.isStopping else { return }
                 partition.claims.wake(for: claim)

@@ -22,7 +22,7 @@ final class Limiter {
         for address in queues.keys.sorted() { timers.schedule(address, at: 0) }
     }
 
-    /// Sets the timer, which does not fire while the partition is not served.
+    /// Re-arms the timer when the partition resumes serving. Timers do not fire while it is not serving.
     func resume() {
         armed = nil
         arm()
@@ -116,7 +116,7 @@ final class Limiter {
         _ address: ActorAddress, recording extra: [TurnOperation] = [],
         _ change: (inout LimitQueue, _ now: UInt64) -> Void
     ) {
-        // Removed from the table, so that the change does not copy the queue.
+        // Remove the queue from the dictionary while mutating it, to avoid copy-on-write.
         var queue = queues.removeValue(forKey: address) ?? LimitQueue(key: address.limitKey)
         let now = now
         change(&queue, now)

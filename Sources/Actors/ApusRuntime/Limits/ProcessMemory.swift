@@ -4,7 +4,7 @@ import Foundation
 package struct ProcessMemory: Sendable {
     /// Returns the text of a file; nil if it is absent.
     package var read: @Sendable (_ path: String) -> String? = { path in
-        // Files in /proc and /sys report a size that differs from that of their contents.
+        // Read through a handle, because files in /proc and /sys do not report their true size.
         guard let file = FileHandle(forReadingAtPath: path) else { return nil }
         defer { try? file.close() }
         return (try? file.read(upToCount: 16_384)).map { String(decoding: $0, as: UTF8.self) }
@@ -43,7 +43,7 @@ extension HostSettings {
     /// Set `shards` first.
     package mutating func fit(memoryBytes: Int) {
         memoryBytesMax = memoryBytes
-        // Running steps, waiting steps and idle actors get a quarter each.
+        // Budget a quarter of the memory each for running steps, waiting steps and in-memory actors.
         let share = memoryBytes / 4
         runningStepsMax = min(runningStepsMax, max(1, share / (32 << 10)))
         waitingStepsMax = min(waitingStepsMax, max(1, share / 512))

@@ -3,12 +3,12 @@ import ApusBase
 import ApusProtocol
 import DequeModule
 
-/// Bounds the attempts that run on a shard, and queues the other steps.
+/// Limits the number of concurrent step attempts on a shard, and queues the remaining steps.
 ///
-/// Each kind has its own queue, and the queues take turns, so that a backlog of one kind does not block the
-/// others. Steps that hold the slot of a limit share one more queue.
+/// Each actor kind has its own queue. Queues are served round-robin, so that one kind's backlog cannot starve
+/// the others. Steps that already hold a limit slot share a separate queue.
 final class StepCapacity {
-    /// Keeps a burst of waking actors from starving requests.
+    /// The maximum number of claims offered per round, so that waking actors cannot starve requests.
     private static let offersPerRoundMax = 64
 
     /// This shard's share of `HostSettings.runningStepsMax`.
@@ -18,7 +18,7 @@ final class StepCapacity {
     private var allowed: Int
     private(set) var isShortOfMemory = false
 
-    /// The attempts that run or are about to start.
+    /// The number of attempts that are running or about to start.
     private(set) var running = 0
     private(set) var waitingForLimit = 0
     private(set) var waitingForNode = 0
@@ -40,7 +40,8 @@ final class StepCapacity {
 
     /// Whether a step can start without overtaking another step.
     var hasRoom: Bool { waitingForNode == 0 && running + offered < allowed }
-    /// Whether a step can start without looking for a claim of its own.
+    /// Whether there is free capacity and no outstanding offer, so that a step can start without a claim
+    /// lookup.
     var isUncontended: Bool { offered == 0 && hasRoom }
 
     /// Whether so many steps wait that a new one will not start soon.
@@ -58,7 +59,7 @@ final class StepCapacity {
 
     /// Throws if the shard accepts no more actors from clients.
     func admitActor(for request: ShardRequest) throws(ActorError) {
-        // A call from a run was accepted earlier, and an error would fail that run. See `starts`.
+        // Never reject a stored call, because that would fail the calling run. `starts` defers it instead.
         guard !request.isStoredCall else { return }
         if isShortOfMemory {
             throw ActorError(.nodeOverloaded, "the node is close to its memory limit; try again later")

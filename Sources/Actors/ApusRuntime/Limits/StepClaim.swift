@@ -1,9 +1,9 @@
 import ApusActorCore
 import ApusWorkflowCore
 
-/// A step's place in the queue of its limit or its node, and later its slot.
+/// Tracks a step while it waits for a limit slot or for node capacity, and while it holds the slot.
 ///
-/// It belongs to the partition, so it outlives the hibernation of its actor.
+/// The partition owns the claim, so it survives the actor's hibernation.
 final class StepClaim {
     enum Phase {
         case waitingForLimit
@@ -18,7 +18,7 @@ final class StepClaim {
     /// The identifier of the stored item, in order of arrival.
     let sequence: UInt64
     var record: ClaimRecord
-    /// Change this with `StepCapacity.move`, which counts the claims in each phase.
+    /// The current phase. Change it only through `StepCapacity.move`, which counts the claims in each phase.
     var phase = Phase.removed
     /// The step or wait that uses the claim; nil until the current execution of the run has reached it.
     var ticket: RunCore.Ticket?

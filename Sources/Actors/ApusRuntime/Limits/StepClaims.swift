@@ -11,7 +11,7 @@ import ApusWorkflowCore
 /// or for the node's capacity; or it is offered, and is removed unless its step starts soon; or its attempt
 /// runs in this epoch.
 final class StepClaims {
-    /// How long a replay may take to reach the step of an offer.
+    /// How long an offer remains valid while the run replays up to the claimed step.
     private static let offerMicros: UInt64 = 10_000_000
     private static let reviewMicros: UInt64 = 1_000_000
 
@@ -98,7 +98,7 @@ final class StepClaims {
         return claim
     }
 
-    /// Sends the limit of an inherited claim again, as this node's code declares it.
+    /// Resends an inherited claim's limit declaration, which the deployed code may have changed.
     func confirm(_ claim: StepClaim, _ limit: StepLimit) {
         guard exchange(&claim.isInherited, with: false), claim.phase == .waitingForLimit else { return }
         claim.group = limit.group
@@ -118,7 +118,7 @@ final class StepClaims {
         }
     }
 
-    /// Notes that an attempt uses an offered claim.
+    /// Marks an offered claim as running. A claim without a limit is no longer needed, and is removed.
     func start(_ claim: StepClaim) {
         guard claim.record.limit != nil else { return remove(claim) }
         capacity.move(claim, to: .running)
@@ -185,7 +185,7 @@ final class StepClaims {
         }
         guard claim.phase == .waitingForLimit else { return }
         if isLost {
-            // Without its limit, the claim only wakes the step, which then requests a slot again.
+            // Clear the limit, so that the claim merely wakes the step and the step requests a new slot.
             claim.record.limit = nil
             audit.noteLoss(at: key)
             scheduleAudit()
@@ -211,7 +211,7 @@ final class StepClaims {
             ComponentTimer.claimOffers.id, at: shard.reading.wall.rawValue + Self.reviewMicros)
     }
 
-    /// Repeats the offers that no step has taken.
+    /// Redelivers the offers that have not been accepted yet.
     func timerFired() {
         offered.removeAll { $0.phase != .offered }
         offered.forEach(deliverSoon)

@@ -17,18 +17,19 @@ struct ActorCommit {
     private var state: StoredState
     /// The size of `operations`.
     private(set) var byteCount = 0
-    /// The version 2 formats that the actor already stores; only known while the cluster is at version 1.
+    /// The version 2 feature that the actor's stored data already uses. It is set only while the cluster is
+    /// at format version 1.
     var storedFeature: RecordAdmission.Feature?
     /// Whether a record was rejected. Memory is then ahead of storage, so this activation writes nothing
     /// more.
     var isDiscarded = false
-    /// Whether work waits for other code. Records then tell the next owner to wake the actor at once, and
-    /// `wake` applies only to this process.
+    /// Whether pending work is blocked until compatible code is deployed. If so, records store an immediate
+    /// wake time for the next owner, and `wake` applies only to this process.
     var awaitsCode: Bool = false
     /// The value of `awaitsCode` in the last record.
     private(set) var storedAwaitsCode: Bool = false
 
-    /// Above this size, pending operations get a record of their own instead of waiting for the next one.
+    /// The size above which pending operations are written immediately instead of with the next record.
     static let pendingBytesMax = 512 << 10
 
     /// Prepares the first record of a new actor.

@@ -130,7 +130,7 @@ extension LiveActor: ScheduleHost {
     var origin: UInt64 { run.record.lineage.origin ?? id.rawValue }
 
     var mayFireSchedules: Bool {
-        // A run that crashed the process stalls without a wake time, and its actor only serves requests.
+        // Do not fire for a run that crashed the process (stalled, with no wake time).
         !isParked && !shard.isStopping && !shard.stop.holdsSteps && !partition.holdsSteps
             && shard.settings.replayCheck == nil
             && !(run.record.status == .stalled && run.wakeTime(after: commit.wake) == .never)

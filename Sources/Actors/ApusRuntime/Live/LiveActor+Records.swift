@@ -12,7 +12,7 @@ extension LiveActor {
         record(operations, .call(then))
     }
 
-    /// - Parameter entry: follows the operations in the record.
+    /// Appends any changes, followed by `entry`, and performs `release` after the commit.
     func record(_ operations: [TurnOperation], noting entry: HistoryEntry? = nil, _ release: Release) {
         if !commit.isEmpty || !operations.isEmpty || entry != nil || run.isChanged {
             appendOrDiscard(operations, entry, wake: wakeTime())
@@ -58,7 +58,7 @@ extension LiveActor {
         }
     }
 
-    /// - Throws: if `RecordAdmission` rejects the record. Nothing was written then.
+    /// Builds and appends a record. Throws without writing if `RecordAdmission` rejects it.
     func append(
         _ operations: [TurnOperation], _ entry: HistoryEntry? = nil, of id: ActorID?, wake: WakeTime?
     ) throws(ActorError) {
@@ -101,12 +101,12 @@ extension LiveActor {
             let wake = run.wakeTime(after: commit.wake, isLeaving: isLeaving)
             return isParked && !lifecycle.isCommandOnly ? wake : earliestWakeTime(wake)
         }
-        // This code cannot read the actor's state, so the next start tries again, perhaps with new code.
+        // The deployed code cannot decode the state. Try again at the next process start.
         let isKnown = run.status == .stalled || commit.wake.isNow
         return isKnown ? commit.wake : .nextStart
     }
 
-    /// The earlier of the wake times of the run and of the parts.
+    /// Returns the earlier of the run's wake time and the parts' wake time.
     private func earliestWakeTime(_ wake: WakeTime) -> WakeTime {
         guard let due = parts.wakeTime else { return wake }
         switch wake {
@@ -118,7 +118,7 @@ extension LiveActor {
         }
     }
 
-    /// Calls `then` when everything that was appended to the partition so far is committed (R17), and never
+    /// Calls `then` once all records appended to the partition so far are committed (R17). It is not called
     /// if the epoch ends first.
     func whenCommitted(_ then: @escaping () -> Void) { hold(.call(then)) }
 

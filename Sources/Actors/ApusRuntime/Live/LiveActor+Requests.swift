@@ -34,7 +34,7 @@ extension LiveActor {
                 (.destroyed, try instance.destroy(now: now, caller: request.request.context))
             }
         case .delete(let condition):
-            // The shard has just checked the condition, but `onWake` may have kept the actor since.
+            // Check again, because `onWake` may have just exempted the actor from retention.
             if condition.skipsKept, (try? parts.retention.isKept(self)) != false {
                 return replyToRead(request, with: .success(.output(SteeringOutcome.kept.document)))
             }

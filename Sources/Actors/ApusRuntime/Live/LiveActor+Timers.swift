@@ -4,7 +4,7 @@ import ApusBase
 import ApusWorkflowCore
 import DequeModule
 
-/// The actor's one timer, which serves the run, the parts, waiting senders and hibernation.
+/// Multiplexes the deadlines of the run, parts, waiting senders and hibernation onto one timer.
 extension LiveActor {
     var timerKey: Shard.TimerKey { Shard.TimerKey(partition: partition.id, actor: id) }
 

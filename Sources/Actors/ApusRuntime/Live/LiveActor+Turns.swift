@@ -24,19 +24,19 @@ extension LiveActor {
 
     func beginTurnWithoutThread(_ place: TurnSite) { turn = place }
 
-    /// - Parameter first: runs before the work that has waited.
+    /// Ends a turn started by `beginTurnWithoutThread`, and calls `first` before any deferred work.
     func endTurnWithoutThread(_ first: () -> Void) {
         (turn, turnCaller) = (nil, nil)
         resumeWaitingWork()
         first()
     }
 
-    /// Calls `body` at once, or after the current turn.
+    /// Calls `body` immediately if no turn is running, and otherwise after the current turn.
     func whenFree(_ body: @escaping () -> Void) {
         if turn == nil { body() } else { slot.queue.afterTurn.append(body) }
     }
 
-    /// Calls `body` after the current turn or, if the actor is leaving, once it has left memory.
+    /// Like `whenFree`, but if the actor is being unloaded, calls `body` after the unload.
     func afterTurnOrUnload(_ body: @escaping () -> Void) {
         if lifecycle.isActive { whenFree(body) } else { slot.queue.afterUnload.append(body) }
     }
@@ -44,7 +44,7 @@ extension LiveActor {
     /// Runs each deferred closure as a separate job, so that a trap in one does not lose the others.
     private func resumeWaitingWork() {
         shard.executor.post { [self] in
-            // The end of the new turn calls this method again.
+            // If another turn has started, it resumes the deferred work when it ends.
             guard turn == nil else { return }
             if let body = slot.queue.afterTurn.popFirst() {
                 resumeWaitingWork()
@@ -79,7 +79,7 @@ extension LiveActor {
     }
 }
 
-/// The actor is the executor of its run's code.
+/// Makes the actor the task executor for its workflow code.
 extension LiveActor: UserCode {
     var blamedActor: any UserCode { self }
 

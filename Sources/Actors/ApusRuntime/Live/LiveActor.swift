@@ -14,12 +14,12 @@ import Logging
 /// `@unchecked Sendable`: the mutable state is used only by the thread that runs its shard.
 final class LiveActor: @unchecked Sendable {
     let shard: Shard
-    /// The partition, in the epoch of this activation.
+    /// The partition that owns this activation.
     let partition: OwnedPartition
     let slot: ActorSlot
     let address: ActorAddress
     let kind: any ActorKindDefinition
-    /// A copy of the kind's options, which each step reads.
+    /// The kind's options, cached because every step reads them.
     let options: ActorOptions
     let parts: ActorParts
     let runState: RunState
@@ -40,13 +40,13 @@ final class LiveActor: @unchecked Sendable {
     #endif
     var commit: ActorCommit
     var lastPosition = LogPosition.zero
-    /// The last position whose commit the actor has waited for. It can be a record of another actor.
+    /// The latest log position that the actor has awaited. It may be another actor's record.
     var awaitedPosition = LogPosition.zero
 
     /// Whether the run has a history; nil until `rejectsMessages` needs it.
     var hasRunHistory: Bool?
     var lastActivity: UInt64
-    /// When the actor's timer fires.
+    /// The deadline of the actor's timer, or nil if no timer is set.
     var armed: UInt64?
 
     /// Initializes a new actor, which `Activation.create` completes.
@@ -144,7 +144,7 @@ final class LiveActor: @unchecked Sendable {
         writer.fixed(store.cluster.low)
         writer.string(address.description)
         writer.varint(lineage.origin ?? id.rawValue)
-        // A restarted run is a different run for the services that it calls.
+        // Include the restart count, so that a restarted run gets new idempotency keys.
         if lineage.restarts > 0 { writer.varint(lineage.restarts) }
         return writer.bytes
     }

@@ -21,7 +21,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     static let changeBytesMax = 10 << 20
     static let stagingUnavailable = ActorError.upgradePending(
         "a database change of more than \(changeBytesMax >> 20) MiB", needs: .v3)
-    /// The free stack that a statement requires, so that a stack overflow cannot happen inside SQLite.
+    /// The minimum free stack space required to run a statement, which prevents a stack overflow inside
+    /// SQLite.
     private static let stackBytesMin = 128 << 10
 
     private let pages: StoredPages
@@ -52,7 +53,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// Whether the open transaction would span several records if the format version allowed it.
     private var lacksStaging = false
 
-    /// - Parameter isSimulated: disables statement timeouts, and derives the random seed from the time.
+    /// Creates a database without opening it. `isSimulated` disables statement timeouts and makes random
+    /// values deterministic.
     init(_ pages: StoredPages, among others: OpenDatabases, isSimulated: Bool) {
         self.pages = pages
         self.others = others
@@ -223,7 +225,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// Interrupts a bulk transaction whose result can no longer be stored.
     func cancelBulk() { isBulkCancelled.store(true, ordering: .relaxed) }
 
-    /// Forgets everything cached. The state store must have applied all of the actor's records.
+    /// Discards all cached pages and pending commits. The state store must already have applied all of the
+    /// actor's records.
     func reload() {
         lock.withLock { _ in
             database?.reload()

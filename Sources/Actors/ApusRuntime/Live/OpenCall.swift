@@ -31,12 +31,15 @@ class OpenCall: OpenEntry, @unchecked Sendable {
     }
 }
 
-/// An `OpenCall` that resumes a continuation. `@unchecked Sendable` for the same reason.
+/// An `OpenCall` that resumes a continuation.
+///
+/// `@unchecked Sendable`: used only on its actor's shard.
 final class OpenOperation<Value: Sendable>: OpenCall, @unchecked Sendable {
     private let continuation: UnsafeContinuation<Value, any Error>
     private let lost: any Error
 
-    /// - Parameter lost: the error to throw if the epoch ends first.
+    /// Registers the call with `actor`. The continuation throws `lost` if the epoch ends before the call
+    /// completes.
     init(
         _ continuation: UnsafeContinuation<Value, any Error>, of actor: any OpenCallOwner,
         lost: any Error = RunClosed()

@@ -36,7 +36,7 @@ final class StoredPages: PageSource {
     /// The directory for temporary files; nil for a store in memory.
     var scratchDirectory: String? { (store as? any StoreOnDisk)?.base.scratchDirectory }
 
-    /// The marker of an unfinished change that spans several records.
+    /// Returns the marker of an unfinished multi-record change, or nil if there is none.
     func stagingMarker() throws -> StagingMarker? {
         guard id != .partition,
             let body = try store.item(StagingMarker.id, of: id, in: partition, space: .page)

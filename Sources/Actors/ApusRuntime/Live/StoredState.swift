@@ -4,9 +4,9 @@ import ApusStorage
 /// Tracks how an actor's state is stored: as a full value followed by deltas. A turn that changes one field
 /// of a large state then writes only that change.
 struct StoredState {
-    /// Beyond this many deltas, reading them costs more than rewriting the full state.
+    /// The maximum number of deltas. Reading more would cost more than rewriting the full state.
     private static let editsMax = 256
-    /// Limits the bytes that are copied to apply the deltas when the actor wakes.
+    /// The budget for the total bytes copied when the deltas are applied during activation.
     private static let copiedBytesMax = 16 << 20
 
     private var bytes: [UInt8]

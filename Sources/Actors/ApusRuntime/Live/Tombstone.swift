@@ -42,12 +42,13 @@ struct Tombstone {
         }
     }
 
-    /// Deletes the tombstone, or only its other entries while it has the IDs of recent webhook events.
-    /// - Returns: The operations of each record to write, and the time of the next check.
+    /// Deletes the tombstone. If it still holds unexpired webhook event IDs, only its expired entries are
+    /// deleted.
+    /// - Returns: The operations for each record to write, and the time of the next check.
     func expire(at now: UInt64) -> (records: [[TurnOperation]], next: UInt64?) {
         guard memory.hasWebhookEvents(at: now) else { return ([[.destroy]], nil) }
         var (memory, records) = (memory, [[TurnOperation]]())
-        // A sweep keeps entries that are exactly as old as the retention period.
+        // Add 1, because `sweep` keeps entries that are exactly as old as the retention period.
         repeat { records.append(memory.sweep(now + 1).map(TurnOperation.init)) } while memory.isSweeping
         let next = Self.expiry(destroyedAt: now)
         records[records.count - 1].append(.wake(at: next))

@@ -82,7 +82,8 @@ package final class MemoryStore: HostStore {
         return MemoryStore(copying: tables, of: self, crashAfter: left)
     }
 
-    /// The store of a new process after a forced promotion has returned one partition to an earlier state.
+    /// Returns a copy in which `partition` is reverted to its contents in `earlier`, to simulate data loss
+    /// from a forced promotion.
     package func reopened(reverting partition: PartitionID, to earlier: MemoryStore) -> MemoryStore {
         var tables = live.withLock { $0.tables }
         let old = earlier.live.withLock { $0.tables }

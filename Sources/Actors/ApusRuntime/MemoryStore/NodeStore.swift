@@ -16,7 +16,8 @@ package final class NodeStore: HostStore {
     private let holds: Bool
     private let live = Mutex(Live())
 
-    /// - Parameter holds: whether records stay uncommitted until `release`, so that a failover loses them.
+    /// Creates a view of `base`. If `holds` is true, records stay uncommitted until `release` is called, so
+    /// that a failover can lose them.
     package init(_ base: MemoryStore, holds: Bool) {
         self.base = base
         self.holds = holds

@@ -9,7 +9,7 @@ package protocol PartitionCarrier: Sendable {
     func carry(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void)
 }
 
-/// Schedules the outboxes of a shard, and connects them to other partitions.
+/// Tracks which of a shard's outboxes have messages to send, and routes their batches to other partitions.
 final class Courier {
     var carry: (MessageBatch, @escaping @Sendable (BatchResult) -> Void) -> Void = { $1(.unavailable) }
     /// Returns the service that reaches all partitions; nil once the host is gone.
@@ -18,12 +18,12 @@ final class Courier {
     var busy: Set<PartitionID> = []
     /// Partitions that may have messages to send in this round.
     var due: Set<PartitionID> = []
-    /// A backup suspends the delivery of incoming messages until this time.
+    /// The time until which a backup has suspended the delivery of incoming messages.
     var heldUntil: ContinuousClock.Instant?
 
     var holdsMessages: Bool { heldUntil.map { ContinuousClock.now < $0 } ?? false }
 
-    /// Called at the end of each round.
+    /// Sends the pending messages of all due partitions. Called at the end of each round.
     func ship(on shard: Shard) {
         guard !due.isEmpty else { return }
         let partitions = due.sorted()

@@ -14,8 +14,8 @@ struct InboxPosition {
     var number: UInt64
 }
 
-/// The messages from other partitions. Each is processed once and in order, because the record of its effect
-/// also stores the stream position (W60).
+/// Processes the messages that a partition receives. Each is applied exactly once and in order, because its
+/// effect and its stream position are stored in the same record (W60).
 final class Inbox {
     private enum DeliveryOutcome {
         /// The message's effect and stream position were recorded.
@@ -33,7 +33,8 @@ final class Inbox {
     private var core = InboxCore()
     /// For each blocked stream, the blocking message and the monotonic time in microseconds when it blocked.
     private var held: [PartitionID: (number: UInt64, since: UInt64)] = [:]
-    /// The undelivered messages of actors that cannot be loaded, until the state store has applied them.
+    /// A cache of undelivered messages for actors that cannot be loaded. An entry is needed until the state
+    /// store has applied its position.
     private var unapplied: [ActorID: (messages: UndeliveredMessages, position: LogPosition)] = [:]
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
@@ -244,7 +245,7 @@ final class Inbox {
             .queueFull, "queue \"\(queue)\" stayed full for \(shard.settings.fullQueueTimeout)")
     }
 
-    /// Returns an error for a message that can never be processed, so that its stream continues.
+    /// Sends an error response for a message that can never be processed, and advances its stream.
     func reject(_ message: ActorMessage, _ place: InboxPosition, _ error: ActorError) {
         partition.record([note(place)] + partition.outbox.answer(message, at: place, .failure(error)))
     }

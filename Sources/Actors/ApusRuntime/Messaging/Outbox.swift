@@ -8,8 +8,8 @@ import Logging
 /// The messages from a partition's actors to other actors. A message is stored in its turn's record, sent
 /// after the commit (R17), and resent until the destination acknowledges it (W60).
 final class Outbox {
-    /// Acknowledged messages are deleted by the partition's next record. A record is forced after this many
-    /// messages, or after `trimMicros`.
+    /// The number of acknowledged messages that triggers a record just to delete them. Otherwise they are
+    /// deleted with the partition's next record, or after `trimMicros`.
     private static let trimCount: UInt64 = 256
     private static let trimMicros: UInt64 = 1_000_000
 
@@ -63,8 +63,8 @@ final class Outbox {
         core.hasRoom(for: 1, 0, to: source, flow: .answer)
     }
 
-    /// - Returns: the message's number in the stream to its destination, and the operation that must be part
-    ///   of the next record.
+    /// Adds a message to the outbox.
+    /// - Returns: Its destination, its sequence number, and the operation that the next record must include.
     func post(_ message: ActorMessage) -> (destination: PartitionID, number: UInt64, operation: TurnOperation)
     {
         var message = message
@@ -157,7 +157,7 @@ final class Outbox {
         shard.courier.due.insert(partition.id)
     }
 
-    /// - Returns: false if the outbox is empty.
+    /// Clears the retry delay for `destination`. Returns whether the outbox has any unacknowledged messages.
     func retry(to destination: PartitionID) -> Bool {
         core.retry(to: destination)
         return !core.isEmpty

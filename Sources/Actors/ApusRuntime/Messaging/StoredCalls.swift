@@ -19,9 +19,10 @@ final class StoredCalls {
     /// For each parked actor, the number of calls that wait for its release, and a position by which all of
     /// them are stored.
     private var suspended: [ActorAddress: (count: Int, position: LogPosition)] = [:]
-    /// The targets whose calls could not be read, and wait for the timer; nil stands for all actors.
+    /// The actors whose stored calls could not be read and are reread when the timer fires. A nil element
+    /// means all actors.
     private var unread: Set<ActorAddress?> = []
-    /// The identifiers of the calls that wait for other code.
+    /// The IDs of the calls whose action or queue the deployed code does not declare.
     private var undeliverable: Set<[UInt8]> = []
     /// Calls that failed with a temporary error, and are retried when the timer fires.
     private var retries: [(message: ActorMessage, source: PartitionID, number: UInt64)] = []
@@ -259,7 +260,7 @@ final class StoredCalls {
         if case .call(let action, let input) = message.content, case .failure(let error) = result,
             case .steer(let steering) = ActorRequest.Operation(forwarded: action, input: Payload(input))
         {
-            // If the parent has ended, only the log reports this error.
+            // Log the error, because the parent run may have ended and would never see it.
             shard.logger.warning(
                 """
                 \(steering.name) of \(message.target), requested by \(message.sender), was rejected: \

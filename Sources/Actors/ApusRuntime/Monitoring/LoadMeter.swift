@@ -15,7 +15,7 @@ struct LoadMeter {
     private var current = Counts()
     private var previous = Counts()
 
-    /// - Parameter now: microseconds of the monotonic clock.
+    /// Counts a request at `now`, in microseconds of the monotonic clock.
     mutating func countRequest(at now: UInt64) {
         advance(to: now)
         current.requests += 1

@@ -11,7 +11,7 @@ struct PartitionMeter {
         if sample == nil { sample = (position, now) }
     }
 
-    /// - Returns: the commit latency of the timed record, if the commit includes it.
+    /// Returns the commit latency of the sampled record, or nil if this commit does not include it.
     mutating func didCommit(through position: LogPosition, at now: UInt64) -> UInt64? {
         guard let (timed, since) = sample, timed <= position else { return nil }
         sample = nil

@@ -50,7 +50,8 @@ struct ChangeReport {
         self.cancelled = cancelled
         self.retained = retained
         end = ChangeCursor(actorID: view.actorID, steeredAt: view.steeredAt)
-        // If more entries can still get this timestamp, keep the cursor on it. Some are then sent twice.
+        // Keep the cursor at `newest` while more entries can still get that timestamp. This may resend
+        // entries, but never skips one.
         end.time = view.hasPendingOperations || newest >= view.now ? newest : newest + 1
     }
 

@@ -29,7 +29,7 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
     /// The time of the last management command. A command can delete entries and reuse their numbers, so an
     /// observer that missed one receives the full history again.
     var steeredAt: UInt64 = 0
-    /// The observer has all entries before this time, and those at this time up to `sequence`.
+    /// The modification time up to which the observer has received entries. `sequence` breaks ties.
     var time: UInt64 = 0
     var sequence: UInt64 = 0
 

@@ -17,7 +17,7 @@ final class ObservedActor {
     var phase = Phase.idle
     /// The time of the last management command, as of the last notification.
     var steeredAt: UInt64 = 0
-    /// The description in the last notification.
+    /// The actor's JSON description, as sent in the last notification.
     var document: [UInt8] = []
     /// The sequence numbers that are still in the history.
     private(set) var retained = RangeSet<UInt64>()

@@ -4,11 +4,11 @@ import ApusStorage
 import ApusWorkflowCore
 import Logging
 
-/// The observed actors of a partition. An observer receives the actor's current state, and then each change
-/// after its commit (R17).
+/// Notifies the observers of a partition's actors. An observer receives the actor's current state, and then
+/// each change after it is committed (R17).
 ///
-/// History changes are read from the records, so a notification costs only as much as has changed, and
-/// unobserved actors cost nothing.
+/// History changes are read from log records, so the cost of a notification is proportional to the change,
+/// and unobserved actors add no cost.
 final class Observers {
     private unowned let partition: OwnedPartition
     private let shard: Shard
@@ -34,7 +34,7 @@ final class Observers {
                 return
             }
             partition.subscriptions.add(observer)
-            // Earlier observers still need the changes that are pending for them.
+            // Do not reset existing tracking, which would drop changes pending for other observers.
             if observed[address] == nil { track(view, history, at: address) }
         } catch {
             shard.logger.error("cannot observe \(address): \(error)")
@@ -73,7 +73,8 @@ final class Observers {
     private func send(_ delivery: EventDelivery, to observers: [Subscriber]) {
         let release = Release.callback { isCommitted in
             for observer in observers {
-                // The end of the epoch notifies the observers that are still subscribed.
+                // If the epoch ends, subscribed observers are notified elsewhere. Partial readers are not
+                // subscribed.
                 if isCommitted {
                     observer.deliver(delivery)
                 } else if delivery.isPartial {
@@ -149,7 +150,7 @@ final class Observers {
         }
     }
 
-    /// - Returns: whether anything had changed.
+    /// Sends the actor's pending changes to its observers. Returns false if there were none.
     private func sendChanges(of actor: ObservedActor, at address: ActorAddress) throws -> Bool {
         let view = try view(of: address)
         var report: ChangeReport
@@ -171,7 +172,7 @@ final class Observers {
         return true
     }
 
-    /// Lets changes accumulate before the next notification.
+    /// Waits for `delay`, and then reports any changes that accumulated in the meantime.
     private func pause(_ address: ActorAddress, for delay: Duration) {
         after(delay) {
             guard let actor = $0.observed[address], case .throttled(let hasChanged) = actor.phase else {
@@ -191,7 +192,7 @@ final class Observers {
         if let actor {
             // An actor that is being created has no ID yet.
             guard actor.run.record.status != .destroyed, actor.id != .partition else { return view }
-            // Pending operations may wait a long time for the next record, and cannot be reported before it.
+            // Record pending operations now. They cannot be reported until they are recorded.
             if actor.lifecycle.isActive, actor.turn == nil, !actor.isParked, !actor.commit.isEmpty {
                 actor.record([]) {}
             }

@@ -20,7 +20,7 @@ struct Subscriber {
 
     func end(_ error: ActorError) { deliver(EventDelivery(ending: error, event: event, of: address)) }
 
-    /// - Parameter actorID: the ID of the actor, if it is in memory.
+    /// Delivers an event and advances the cursor. `actorID` is nil if the actor is not in memory.
     fileprivate mutating func send(_ payload: [UInt8], actorID: UInt64?) {
         if let actorID, let place, place.actorID != actorID {
             self.place = EventCursor(actorID: actorID, number: 0)
@@ -76,7 +76,7 @@ final class Subscriptions {
 
     private func startObserving(_ observer: Subscriber) {
         starting.insert(observer.id)
-        // The first delivery is a read, which a node that has lost the partition must not serve.
+        // Confirm ownership first, so that a former owner does not deliver stale initial state.
         shard.store.confirmRead(partition.id) { [partition] isConfirmed in
             partition.shard.executor.post {
                 guard partition.subscriptions.starting.remove(observer.id) != nil else { return }
@@ -130,7 +130,7 @@ final class Subscriptions {
         guard subscribers[address] != nil else { return }
         let actorID = partition.actors[address]?.id.rawValue
         for (event, payload) in events {
-            // The table is taken out, so that it is changed without a copy.
+            // Remove the table from the dictionary while mutating it, to avoid copy-on-write.
             guard var table = subscribers[address]?.removeValue(forKey: event) else { continue }
             table.updateEach { $0.send(payload, actorID: actorID) }
             subscribers[address]?[event] = table

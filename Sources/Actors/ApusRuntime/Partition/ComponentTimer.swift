@@ -1,9 +1,9 @@
 import ApusBase
 
-/// A timer that belongs to a component of a partition instead of an actor.
+/// A timer that belongs to a partition component rather than to an actor.
 ///
-/// Its raw value is its key among the timers of the partition's actors. An actor's identifier is the position
-/// of a record, and no record has one of these positions.
+/// The raw value serves as an actor ID in `PartitionTimers`. It cannot collide with a real actor ID, because
+/// those are log positions, which never get this large.
 enum ComponentTimer: UInt64 {
     case inheritedClaims = 0xFFFF_FFFF_FFFF_FFFA
     case storedCalls, claimAudit, claimOffers, limiter, connections

@@ -1,4 +1,4 @@
-/// A request to the host of a partition that is about to get another owner.
+/// A command that controls the graceful handover of a partition to a new owner.
 package enum HandoverRequest: Sendable {
     /// Stop gracefully, then call the closure once. It is never called if the epoch ends first.
     case begin(@Sendable () -> Void)
@@ -9,11 +9,11 @@ package enum HandoverRequest: Sendable {
     case cancel
 }
 
-/// Graceful handover of a partition (`docs/internals/decisions/0016-owners-hand-over.md`).
+/// Hands over a partition gracefully (`docs/internals/decisions/0016-owners-hand-over.md`).
 ///
-/// First, new steps are held and running steps may finish, while turns continue. Then the actors hibernate,
-/// so that the next owner counts no crash (W13), and new requests wait. Once those records are committed, the
-/// epoch can end without an unknown outcome.
+/// First, new steps are blocked while running steps finish and turns continue. Then new requests are queued
+/// and the actors hibernate, so that the next owner does not treat their runs as crashed (W13). Once those
+/// records are committed, the epoch can end with no writes in doubt.
 final class Handover {
     private unowned let partition: OwnedPartition
     private var onDone: (@Sendable () -> Void)?
@@ -46,8 +46,8 @@ final class Handover {
         }
     }
 
-    /// Called at the end of each round.
-    /// - Returns: whether the handover still waits for running work.
+    /// Unloads the actors once their running work has finished. Called at the end of each round.
+    /// - Returns: Whether the handover is still waiting for running work.
     func advance() -> Bool {
         guard partition.isServing, holdsSteps else { return false }
         if working.haveFinished(among: { partition.actors.sorted }) {
@@ -64,7 +64,7 @@ final class Handover {
     private func unloadActors() {
         let partition = partition
         partition.phase = .handingOver
-        // One job for each actor, so that code that traps or blocks delays no other actor.
+        // Unload each actor in a separate job, so that a trap or a blocked hook does not delay the others.
         for actor in partition.actors.sorted where actor.lifecycle.isActive {
             partition.shard.executor.post {
                 if partition.phase == .handingOver { actor.deactivation.leaveForHandover() }

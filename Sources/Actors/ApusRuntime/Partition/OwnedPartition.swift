@@ -60,9 +60,9 @@ final class OwnedPartition: @unchecked Sendable {
     /// Output that waits for the commit of a position, in the order of the positions.
     private var gate = Deque<(position: LogPosition, release: Release)>()
     var meter = PartitionMeter()
-    /// Requests without a response.
+    /// The requests that have not received a response yet.
     var open = OpenSet<ShardRequest>()
-    /// Called once when the state store has applied more records.
+    /// One-shot callbacks to run the next time that the state store applies records.
     var awaitingApply: [() -> Void] = []
     /// Whether the partition has been served in this epoch.
     private(set) var isTakenOver = false
@@ -158,7 +158,7 @@ final class OwnedPartition: @unchecked Sendable {
     /// Asks the state store to apply the partition's records without its usual delay.
     func requestApply() { shard.round.applyRequests.insert(id) }
 
-    /// Calls `then` when the state store has applied a position; never if the epoch ends first.
+    /// Calls `then` once the state store has applied `position`. It is not called if the epoch ends first.
     func whenApplied(_ position: LogPosition, _ then: @escaping () -> Void) {
         guard shard.store.appliedPosition(of: id) < position else { return then() }
         awaitingApply.append { [self] in whenApplied(position, then) }
@@ -218,7 +218,7 @@ final class OwnedPartition: @unchecked Sendable {
         let staged: [StoredItem]
         do { staged = try shard.store.items(of: .partition, in: id, space: SplitRecord.space) } catch {
             if error.isTransient { retryRead(of: .partition, after: error) }
-            // If the state store is damaged, each request reports that.
+            // Serve despite a permanent error, so that each request reports it.
             return !error.isTransient
         }
         guard !staged.isEmpty else { return true }
@@ -265,7 +265,7 @@ final class OwnedPartition: @unchecked Sendable {
         if overdue.remove(actor) != nil { shard.partitions.startsLeft.subtract(1, ordering: .relaxed) }
     }
 
-    /// Repeats a timer whose work failed because the state store is temporarily unreadable.
+    /// Reschedules a timer for one second later, after a transient failure to read the state store.
     func retryRead(of actor: ActorID, after error: StoreError) {
         timers.schedule(actor, at: (shard.reading.wall + .seconds(1)).rawValue)
         shard.partitions.failedReads.note(shard.reading.monotonic) { _ in
@@ -289,7 +289,8 @@ final class OwnedPartition: @unchecked Sendable {
     }
 }
 
-/// Output that waits for a commit. An enumeration, so that the most common case needs no closure.
+/// An action that the output gate defers until a commit. It is an enum so that the common case, a step
+/// result, does not allocate a closure.
 enum Release {
     case call(() -> Void)
     /// Resumes a run with the result of its step.

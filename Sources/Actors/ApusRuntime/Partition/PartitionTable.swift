@@ -6,15 +6,17 @@ import Synchronization
 /// The partitions that a shard owns. Creates an `OwnedPartition` for each epoch, and drops it afterwards.
 final class PartitionTable {
     private var byID: [PartitionID: OwnedPartition] = [:]
-    /// Unprocessed events and releases. They are not kept on the stack, because user code may trap or block.
+    /// The unprocessed events. Storing them here instead of on the stack preserves them if user code traps or
+    /// blocks the thread.
     private var events = Deque<PartitionEvent>()
     private var releasing: [OwnedPartition] = []
     /// Partitions whose handover waits for running steps.
     var handingOver: Set<PartitionID> = []
-    /// Partitions that are not served yet, plus overdue actors that have not been woken. Read on any thread.
+    /// The number of partitions that are not serving yet plus the number of overdue actors not yet woken. Any
+    /// thread may read it.
     let startsLeft = Atomic<Int>(0)
     var onServing: (PartitionID) -> Void = { _ in }
-    /// Derives the search attributes that a partition's stored actors lack.
+    /// Requests a backfill of the missing search attributes of a partition's stored actors.
     var requestBackfill: (PartitionID) -> Void = { _ in }
     var failedReads = LogThrottle(every: .seconds(10))
     var diskRejections = LogThrottle(every: .seconds(60))

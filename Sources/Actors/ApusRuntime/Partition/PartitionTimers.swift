@@ -1,9 +1,9 @@
 import ApusBase
 
-/// The timers of a partition in one epoch: one for each actor, and one for the partition itself.
+/// The timers of a partition's actors and components during one epoch.
 ///
-/// The shard knows only the earliest deadline of each partition, so the timers end with the epoch. If the
-/// shard still has the deadline of an ended epoch, it finds nothing due at that time.
+/// Only the earliest deadline is registered with the shard, so all timers are dropped together when the epoch
+/// ends. A stale deadline left in the shard is harmless.
 final class PartitionTimers {
     private unowned let partition: OwnedPartition
     private var timers = TimerCore<ActorID>()

@@ -58,8 +58,8 @@ final class ActionPart: ActorPart, ActionOwner {
             deduplication.respond(to: request, with: .success(reply), recording: turn, host)
         } catch {
             let error = host.turns.publicError(error, of: place.description)
-            // An error of user code is stored, so that a late copy of the request cannot succeed after its
-            // sender has seen it fail (A13). After any other error, the request may be tried again.
+            // Store errors thrown by user code, so that a delayed duplicate cannot succeed after the client
+            // has seen the request fail (A13). Other errors are not stored, so the request can be retried.
             guard error.isOfUserCode, request.request.identity != nil, !isQuery(),
                 ReplyRecord.encode(.failure(error)).count <= RecordedValue.bytesMax
             else { return host.replyToRead(request, with: .failure(error)) }
@@ -69,7 +69,7 @@ final class ActionPart: ActorPart, ActionOwner {
 
     // MARK: Asynchronous actions
 
-    /// The first request of the running action that has the idempotency key of `request`.
+    /// Returns the request that started a running action with the same idempotency key, if any.
     func runningRequest(withKeyOf request: ActorRequest) -> ActorRequest? {
         guard !running.isEmpty, let key = request.clientKey else { return nil }
         return running.first { $0.identity == key }?.requests.first?.request
@@ -127,7 +127,7 @@ final class ActionPart: ActorPart, ActionOwner {
             host.record(memory + deleteTurnResults(of: action.identity)) { action.reply(.success(reply)) }
         case .success: fail(action, .tooLarge("the action's output", limit: RecordedValue.bytesMax), host)
         case .failure(let error):
-            // The results of its turns stay stored, so a retry continues after them.
+            // Keep the stored turn results, so that a retry does not repeat committed turns.
             let error = host.turns.publicError(error, of: "action \(action.name)")
             remove(action, cancelling: false, host)
             for request in action.requests {
@@ -247,8 +247,8 @@ final class ActionPart: ActorPart, ActionOwner {
         return [.deleteRange(.actionTurn, from: range.from, through: range.through)]
     }
 
-    /// Deletes the results that an earlier request has left under a key which is being bound again. Results
-    /// that have not expired belong to a retry from before format version 3, and stay.
+    /// Deletes expired turn results before their idempotency key is reused. Unexpired results are kept,
+    /// because they belong to an earlier attempt of this request from before format version 3.
     private func deleteExpiredTurnResults(
         of identity: RequestIdentityID?, _ host: any PartHost
     ) -> [TurnOperation] {
@@ -259,15 +259,15 @@ final class ActionPart: ActorPart, ActionOwner {
     }
 }
 
-/// Two turns of one execution of an action have the same name.
+/// The error thrown when an action uses the same turn name twice.
 private struct TurnNameReused: Error, CustomStringConvertible {
     var name: String
     var description: String { "the action already has a turn named \"\(name)\"" }
 }
 
 extension ActorError {
-    /// Distinguishes an error of a nested call from the node's own rejection, after which a stored call is
-    /// repeated.
+    /// This error, marked as thrown by the action if it is a node error. Without the mark, a stored call
+    /// would mistake a nested call's failure for a local rejection and be retried.
     fileprivate var thrownByCode: ActorError {
         guard group == "node" else { return self }
         var error = self

@@ -20,14 +20,14 @@ protocol ActorPart: AnyObject {
     /// When the part needs the actor in memory. The time is stored with the part's next operations, so it
     /// survives hibernation and failover.
     var wakeTime: Timestamp? { get }
-    /// When the part needs `timerFired`. Call `PartHost.deadlinesChanged` after you set it.
+    /// The time at which `timerFired` must be called. Call `PartHost.deadlinesChanged` after changing it.
     var deadline: Timestamp? { get }
     /// Called whenever the actor's timer fires, which may be before the part's deadline.
     func timerFired(at time: Timestamp, _ host: any PartHost)
     /// Whether hibernation would interrupt work of the part.
     func isBusy(at time: Timestamp) -> Bool
 
-    /// Fails the part's open requests, because the actor is destroyed, moves, or its node stops.
+    /// Fails the part's open requests. Called when the actor is destroyed or moved, or when its node stops.
     func stop(with error: ActorError, _ host: any PartHost)
     /// Drops work in progress at the end of the partition's epoch. Nothing more can be recorded.
     func epochEnded()

@@ -17,7 +17,7 @@ final class ActorParts {
     let actions: ActionPart
     let streaming: StreamingPart
     let database: DatabasePart
-    /// Nil if the kind accepts no connections.
+    /// The connection part, or nil if the kind does not accept connections.
     let connections: ConnectionPart?
 
     /// The earliest wake time of any part, cached by `refreshTimes` because each step reads it.

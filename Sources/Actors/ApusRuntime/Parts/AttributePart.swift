@@ -30,7 +30,8 @@ final class AttributePart: ActorPart {
     @discardableResult
     func refresh(_ host: any TurnHost, hasNewState: Bool = false) -> Bool {
         let schema = host.kind.attributeSchema
-        // Deriving them again would trap, and block the action that repairs the state.
+        // Deriving attributes from this state trapped before. Skip it, so that an action can repair the
+        // state.
         if record?.signature == schema.trapSignature, !hasNewState { return false }
         guard host.admission.version >= .v3,
             hasNewState || record?.signature != (schema.isEmpty ? nil : schema.signature)
@@ -46,7 +47,7 @@ final class AttributePart: ActorPart {
         effects.attributes.map { 32 + $0.count } ?? 0
     }
 
-    /// Below format version 3 the turn succeeds without its attributes. The backfill adds them later.
+    /// Stores changed attributes. Before format version 3 they are skipped, and the backfill adds them later.
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         if let reasons = effects.attention, host.admission.version >= .v4 {
             for reason in AttentionReason.stored where reasons.contains(reason) != attention?.contains(reason)

@@ -164,7 +164,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
         if host.isActive { host.deadlinesChanged() }
     }
 
-    /// Whether the hook failed for a reason that is not in its code, so that it must run again.
+    /// Returns whether a hook failed because of a transient runtime condition, and must be retried.
     private static func isTemporary(_ error: any Error) -> Bool {
         (error as? DatabaseError)?.reason == .unavailable || ActorError.Code.outboxFull ~= error
     }

@@ -4,7 +4,7 @@ import ApusProtocol
 import ApusStorage
 import Logging
 
-/// Supports database changes that span many records.
+/// The actor operations that `DatabasePart` needs to write changes that span several records.
 protocol DatabaseHost: TurnHost {
     var isParked: Bool { get }
     /// The position of the actor's last record.
@@ -52,7 +52,8 @@ final class DatabasePart: ActorPart {
         return try host.turns.perform(.hook(name), body)
     }
 
-    /// The size above which a migration, import or script spans several records; nil if it cannot.
+    /// Returns the size above which a migration, import or script is split into several records, or nil if
+    /// the format version does not support that.
     private func stagingThreshold(_ host: any PartHost) -> Int? {
         guard host.admission.version >= .v3 else { return nil }
         return 8 * host.settings.stagedPagesPerRecord * PageDelta.pageBytes

@@ -4,10 +4,10 @@ import ApusProtocol
 import ApusStorage
 import Logging
 
-/// Stores the responses to requests, so that a repeated request has no second effect (A13).
+/// Stores the responses to requests, so that a retried request is not executed twice (A13).
 ///
-/// A day of idempotency keys can be large. The actor serves requests after loading the first page, loads one
-/// more page in each round of its shard, and looks up single keys until then.
+/// An actor can have many idempotency keys, so they are loaded one page per shard round. The actor serves
+/// requests in the meantime, reading individual keys from storage as needed.
 final class DeduplicationPart: ActorPart {
     /// The result of looking up a request.
     enum Repetition: Equatable {
@@ -56,8 +56,8 @@ final class DeduplicationPart: ActorPart {
                 return host.logger.error("cannot read the deduplication entries of \(host.address): \(error)")
             }
             guard core.unreadFrom == nil else { return loadNextPage(host) }
-            // Delete expired entries now. That was impossible during loading, and no further request may
-            // arrive.
+            // Sweep now, because sweeping is disabled during loading and there may be no later request to
+            // trigger it.
             repeat {
                 host.recordInBatches(core.sweep(host.now.rawValue).map(TurnOperation.init))
             } while core.isSweeping
@@ -250,7 +250,7 @@ extension ActorRequest {
 }
 
 extension RequestIdentity {
-    /// The session has received the responses to all requests up to this sequence number.
+    /// The sequence number up to which the session has received all responses, or 0 for an idempotency key.
     var acknowledged: UInt64 {
         if case .session(_, _, let acknowledged) = self { acknowledged } else { 0 }
     }

@@ -66,7 +66,7 @@ final class OutboxPart: ActorPart {
         do { returned = try UndeliveredMessages(host.storage.items(in: .undelivered)) } catch {
             host.logger.error("cannot read the undelivered messages of \(host.address): \(error)")
             if ActorError.hostFailure(error) == .storeUnavailable { throw .storeUnavailable }
-            // Damaged items must not block the stream that returns messages.
+            // Ignore corrupt items, so that they do not block the incoming response stream.
             returned = UndeliveredMessages()
         }
     }

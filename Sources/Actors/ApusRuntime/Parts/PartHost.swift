@@ -5,11 +5,11 @@ import ApusProtocol
 import ApusStorage
 import Logging
 
-/// One actor's items in the state store, which may lack the records of the current activation.
+/// Read access to one actor's items in the state store. Recent records may not have been applied yet.
 protocol ActorStorage: Sendable {
     func items(in space: ItemSpace) throws -> [StoredItem]
     func item(_ id: [UInt8], in space: ItemSpace) throws -> [UInt8]?
-    /// The items whose identifiers lie between the two, inclusive.
+    /// Returns the items whose identifiers are in `first...last`.
     func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) throws -> [StoredItem]
     /// A page of the deduplication entries, in the order of their identifiers.
     func requests(from id: [UInt8], limit: Int) throws -> [StoredItem]
@@ -18,7 +18,7 @@ protocol ActorStorage: Sendable {
 /// The interface of the actor that all parts use. A part that needs more refines this protocol.
 protocol PartHost: AnyObject {
     var address: ActorAddress { get }
-    /// `ActorID.partition` until the record that creates the actor is written.
+    /// The actor's ID, or `ActorID.partition` until its creation record is written.
     var id: ActorID { get }
     var kind: any ActorKindDefinition { get }
     var settings: HostSettings { get }
@@ -26,7 +26,8 @@ protocol PartHost: AnyObject {
     var now: Timestamp { get }
     /// The formats that may be written.
     var admission: RecordAdmission { get }
-    /// False once the actor is being unloaded or its node is stopping.
+    /// Whether the actor can accept work. It is false once the actor is being unloaded or its node is
+    /// stopping.
     var isActive: Bool { get }
     var storage: any ActorStorage { get }
 
@@ -37,7 +38,8 @@ protocol PartHost: AnyObject {
     func addToCommit(_ operations: [TurnOperation])
     /// The size of the pending operations.
     var pendingByteCount: Int { get }
-    /// Calls `then` when all records so far are committed, and never if the epoch ends first (R17).
+    /// Calls `then` once all records written so far are committed (R17). It is not called if the epoch ends
+    /// first.
     func whenCommitted(_ then: @escaping () -> Void)
     /// Replies to a read-only request, once the state that it read is committed.
     func replyToRead(_ request: ShardRequest, with result: Result<ActorReply, ActorError>)
@@ -53,7 +55,8 @@ protocol PartHost: AnyObject {
 }
 
 extension PartHost {
-    /// Adds operations that are independent of each other, and writes a record whenever enough are pending.
+    /// Writes operations that need not be atomic, starting a new record whenever the pending size limit is
+    /// exceeded.
     func recordInBatches(_ operations: [TurnOperation]) {
         for operation in operations {
             addToCommit([operation])

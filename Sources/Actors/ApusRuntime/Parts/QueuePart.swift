@@ -234,7 +234,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         _ host: any QueueHost
     ) throws(ActorError) -> Bool {
         let options = MessageOptions(priority: delivery.priority, deduplicationKey: delivery.deduplicationKey)
-        // The sender runs other code. Its message waits until this actor's code declares the queue.
+        // Accept messages for an undeclared queue, because the sender may be running a newer deployment.
         var rules =
             host.kind.queues[queue] == nil
             ? Queue<NoInput>(capacity: Self.parkedMessagesMax).rules
@@ -258,7 +258,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             delay: .microseconds(Int64(clamping: delivery.delayMicros)),
             options: options, sender: RequestOrigin(trace: trace).encoded())
         guard let message = enqueue(outgoing, host) else {
-            // Waiting helps only if a run is going to take messages.
+            // Reject instead of waiting if no run can drain the queue.
             if host.hasRunEnded || host.isParked || host.kind.queues[queue] == nil {
                 throw .queueFull(queue, capacity: rules.capacity)
             }
@@ -269,7 +269,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         return true
     }
 
-    /// Records a new message. If the run is waiting for it, one record both accepts and takes it.
+    /// Records a new message. If the run is already waiting for it, the message is accepted and consumed in a
+    /// single record.
     private func store(
         _ message: QueuedMessage, _ extra: [TurnOperation], _ host: any QueueHost,
         _ then: @escaping () -> Void
@@ -320,7 +321,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         }
     }
 
-    /// - Returns: nil if no message has expired.
+    /// Removes and returns a queue's expired messages with the error for their senders, or returns nil if
+    /// none have expired.
     private func removeExpired(from queue: String, _ host: any TurnHost) -> ([QueuedMessage], ActorError)? {
         guard let retention = host.kind.queues[queue]?.rules.retention else { return nil }
         let (time, span) = (host.now.rawValue, UInt64(clamping: retention.wholeMicroseconds))
@@ -346,7 +348,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         return deduplication.remember(identity, .result(result), host)
     }
 
-    /// Whether a sender waits for the message's completion, or its queue has rules for a failure.
+    /// Returns whether a received message must be tracked until it is completed, because it expects a reply
+    /// or its queue has retries or a dead-letter queue.
     func staysOpen(_ message: TakenMessage, _ host: any PartHost) -> Bool {
         let queue = host.kind.queues[message.queue]
         return message.requester != nil || queue?.isCompletable ?? false || queue?.rules.attempts ?? 1 > 1
@@ -428,7 +431,8 @@ extension TurnOperation {
 }
 
 extension ActorError {
-    /// Tells a waiting sender that its message is stored, so that it does not send a second one.
+    /// Returns a copy of this error that reports the message as already stored, so that the sender does not
+    /// resend it.
     func noting(pendingMessage number: UInt64?) -> ActorError {
         guard let number else { return self }
         var error = self

@@ -11,7 +11,7 @@ import Logging
 final class RetentionPart: ActorPart {
     /// The last use in this activation; nil if there was none, or the kind has no policy.
     private(set) var lastUse: Timestamp?
-    /// The time that this activation has stored.
+    /// The last-use time most recently written by this activation.
     private var storedUse: Timestamp?
     /// Whether the actor is exempt; nil until this is read from storage, which most activations never need.
     private var knownKept: Bool? = false

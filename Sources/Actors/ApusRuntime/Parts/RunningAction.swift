@@ -24,16 +24,16 @@ protocol ActionOwner: AnyObject {
 /// `@unchecked Sendable`: the mutable state is used only on the actor's shard.
 final class RunningAction: @unchecked Sendable {
     let name: String
-    /// Unique within one activation of the actor.
+    /// A sequence number that is unique within this activation of the actor.
     let number: UInt64
     /// The identity for deduplication; nil if a retry of the request cannot be recognized.
     let identity: RequestIdentityID?
     let scheduledAt: Timestamp?
     let deadline: Timestamp
     let caller: RequestContext?
-    /// nil unless the reply is streamed.
+    /// The initial position and credit of a streamed reply, or nil if the reply is not streamed.
     let stream: StreamStart?
-    /// nil unless the code is `onRequest`.
+    /// The HTTP request if this is an `onRequest` handler, and nil otherwise.
     let httpRequest: RawRequest?
     /// The first request, followed by its retries.
     var requests: [ShardRequest]
@@ -53,19 +53,20 @@ final class RunningAction: @unchecked Sendable {
         deadline = host.now + host.kind.options.actionTimeout
         caller = request.request.context
         httpRequest = if case .http(let raw) = request.request.operation { raw } else { nil }
-        // A resumed stream skips turns, so the stored results of its first attempt would not fit.
+        // Disable deduplication for a resumed stream. It skips turns, so the stored turn results would not
+        // match.
         identity = stream?.position == nil ? request.request.identity?.identityInActor : nil
         scheduledAt = request.scheduledAt
         requests = [request]
     }
 
-    /// Names the code in log messages.
+    /// A description of the action, for log messages.
     var subject: String { httpRequest == nil ? "action \(name)" : name }
-    /// The trace that its turns and calls continue.
+    /// The parent trace context for the action's turns and calls.
     var trace: TraceContext? { span?.trace }
     var hasTurns: Bool { unnamedTurns > 0 || !turnNames.isEmpty }
 
-    /// Identifies the next turn; nil if the action has already used the name.
+    /// Assigns an identifier to the next turn. Returns nil if the action has already used `name`.
     func nextTurn(_ name: String?) -> ActionTurn.Name? {
         guard let name else {
             unnamedTurns += 1

@@ -9,11 +9,11 @@ import Synchronization
 
 /// The interface of the actor that `SchedulePart` uses.
 protocol ScheduleHost: TurnHost {
-    /// False while the actor may only serve requests, for example during a handover.
+    /// Whether schedules may fire now. It is false during a handover, for example.
     var mayFireSchedules: Bool { get }
-    /// Identifies the actor even after it was destroyed and restored, which changes `id`.
+    /// The actor's original ID. Unlike `id`, it is preserved when a destroyed actor is restored.
     var origin: UInt64 { get }
-    /// Opens a request of the actor to itself, and returns a closure that performs it. `done` is called
+    /// Prepares a request from the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
     func prepareOwnRequest(
         _ request: ActorRequest, scheduledAt: Timestamp, workName: [UInt8]?,
@@ -30,7 +30,7 @@ final class SchedulePart: ActorPart {
     private static let hasWarnedOfBuiltInZone = Atomic<Bool>(false)
 
     private(set) var table = ScheduleTable()
-    /// When a due schedule is tried again, because the actor has exceeded the limit of the outbox.
+    /// The time until which due schedules are postponed because the actor has exceeded the outbox limit.
     private var postponedUntil: Timestamp?
 
     var wakeTime: Timestamp? { table.wake }
@@ -92,7 +92,7 @@ final class SchedulePart: ActorPart {
         }
     }
 
-    /// Returns no operations if the schedule does not exist.
+    /// Cancels a schedule. Returns the operations to record, which are empty if the schedule does not exist.
     func cancel(_ name: String) -> [TurnOperation] {
         (table.cancel(name) + table.endBlockedFirings(of: name)).operations
     }
@@ -125,8 +125,9 @@ final class SchedulePart: ActorPart {
     /// Prevents hibernation while a firing is postponed, because it would wake the actor again at once.
     func isBusy(at time: Timestamp) -> Bool { postponedUntil.map { $0 >= time } ?? false }
 
-    /// Blocks due schedules until the next one has an action that this code can perform.
-    /// - Returns: whether any schedule is blocked.
+    /// Blocks due schedules whose actions the deployed code cannot run, stopping at the first that it can
+    /// run.
+    /// - Returns: Whether any schedule is blocked.
     func blockUndeliverable(at time: Timestamp, _ host: any TurnHost) -> Bool {
         var isSettled = table.isEmpty
         while !exchange(&isSettled, with: true) {
@@ -161,8 +162,8 @@ final class SchedulePart: ActorPart {
         }
     }
 
-    /// Records the next due time, the action's effects and the firing together. The effects come second, so
-    /// an action can change its own schedule.
+    /// Runs a synchronous scheduled action and writes its outcome in one record. The action's effects are
+    /// applied after the next due time, so that an action can change its own schedule.
     private func perform(_ firing: Firing, _ advance: [TurnOperation], _ host: any TurnHost) {
         do {
             var (output, turn) = try host.turns.perform(.action(firing.action), mayExceedOutboxLimit: true) {

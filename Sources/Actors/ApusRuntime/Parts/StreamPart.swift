@@ -25,13 +25,13 @@ protocol StreamHost: TurnHost {
 final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     private struct Shared {
         var registry = StreamRegistry()
-        /// Nil until the actor has stored a stream.
+        /// The storage from which older events are read, or nil until the actor has stored a stream.
         var storage: (any ActorStorage)?
         /// The attempt whose commit turn is running. It is completed if that turn succeeds.
         var committing: StreamRegistry.Writer?
     }
 
-    /// Above this many uncommitted bytes, `emit` waits for a commit.
+    /// The number of uncommitted bytes above which `emit` waits for a commit.
     static let uncommittedBytesMax = 256 << 10
 
     private let shared = Mutex(Shared())
@@ -93,7 +93,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         let (writer, now) = (shared.withLock { $0.committing.take() }, host.now.rawValue)
         let operations = change(host) { registry in
             if let writer { registry.end(writer, nil) }
-            // `check` has accepted these changes.
+            // This cannot fail, because `check` has already accepted the changes.
             try? registry.apply(effects.streams, at: now)
         }
         turn.changesStreams = true
@@ -111,7 +111,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     ) throws {
         host.addToCommit(
             try change(host, affectsExpiry: false) { try $0.emit(value, to: stream, by: writer) })
-        // Many attempts can emit in one round, and their values must not fail a turn that shares the record.
+        // Flush a large batch now, so that it cannot push an unrelated turn over the record size limit.
         host.recordIfManyArePending()
         if uncommittedBytes > Self.uncommittedBytesMax { blockedWriters.append(resume) } else { resume() }
     }
@@ -124,7 +124,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         return try turn()
     }
 
-    /// - Parameter reason: nil if the attempt succeeded.
+    /// Ends a step attempt in all streams that it wrote to. `reason` is nil if the attempt succeeded.
     func end(_ writer: StreamRegistry.Writer, _ reason: StreamAbandonment?, _ host: any PartHost) {
         host.addToCommit(change(host, affectsExpiry: false) { $0.end(writer, reason) })
     }

@@ -12,11 +12,11 @@ protocol StreamingHost: ActionHost {
     func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void
 }
 
-/// Runs the code whose reply has many parts: stream actions and `onRequest`.
+/// Runs handlers with streamed replies: streaming actions and `onRequest`.
 ///
-/// The code runs like an asynchronous action, and `ActionPart` performs its turns. The differences are that
-/// it has no time limit once its reply has started, that it ends when its reader leaves, and that its reply
-/// is never stored. A repeated request runs the code again, and gets the stored results of its turns.
+/// A handler runs like an asynchronous action, and `ActionPart` performs its turns. Unlike an action, it has
+/// no timeout once its reply has started, it is cancelled when the reader disconnects, and its reply is not
+/// stored. A retried request runs the handler again, reusing the stored turn results.
 final class StreamingPart: ActorPart, ActionOwner {
     typealias Resume = (Result<Void, any Error>) -> Void
 
@@ -63,7 +63,7 @@ final class StreamingPart: ActorPart, ActionOwner {
         opening.append(stream)
         host.touch()
         host.deadlinesChanged()
-        // The reply is not recorded, so nothing else would stop a deposed owner from serving stale state.
+        // Confirm ownership explicitly, because no commit would stop a former owner from serving stale state.
         host.confirmOwnership(
             host.onShard { [self] isOwner in
                 guard isOwner else { return fail(action, .moved, host) }
@@ -112,7 +112,7 @@ final class StreamingPart: ActorPart, ActionOwner {
         while let next = stream.blocked.first, stream.credit > 0 || next.part.cost == 0 {
             stream.blocked.removeFirst()
             stream.credit -= next.part.cost
-            // The part waits for the output gate (R17). The code continues, within its credit.
+            // Hold the part at the output gate (R17), but let the handler continue while it has credit.
             host.whenCommitted { [request = stream.action.requests[0]] in request.yield(next.part) }
             next.resume(.success(()))
         }
@@ -170,7 +170,8 @@ final class StreamingPart: ActorPart, ActionOwner {
     func isBusy(at time: Timestamp) -> Bool { !streams.isEmpty }
 
     func stop(with error: ActorError, _ host: any PartHost) {
-        // `moved` makes readers resume at the next owner. `stopping` would mean that nothing was executed.
+        // Report `moved` so that readers resume at the next owner. `stopping` implies that the request never
+        // ran.
         for action in running { fail(action, error.is(.nodeStopping) ? .moved : error, host) }
     }
 

@@ -9,11 +9,11 @@ import Logging
 struct RecordableTurn {
     var operations: [TurnOperation] = []
     var broadcasts: [(event: String, payload: [UInt8])] = []
-    /// Written to the audit log after the commit.
+    /// The decisions to write to the audit log after the commit.
     var decisions: [(text: String, person: String)] = []
     /// Messages to other actors. They are numbered when the turn is recorded.
     var posts: [OutgoingPost] = []
-    /// Delivered to the connected clients after the commit.
+    /// The connection changes to deliver to clients after the commit.
     var connections: [ConnectionChange] = []
     var hasMessages = false
     var hasSchedules = false
@@ -129,7 +129,7 @@ struct TurnRunner {
     private func checkSize<Value>(of effects: TurnEffects, returning value: Value, others: Int) throws {
         var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others
         parts.each { bytes += $0.byteCount(of: effects, host) }
-        // The casts below are slow, and the value matters only close to the limit.
+        // Skip the slow casts below unless the return value could push the turn over the limit.
         guard bytes + 2 * RecordedValue.bytesMax > RecordAdmission.turnBytesMax else { return }
         // A recorded value is stored in the history, and again as the response to a message.
         if let value = value as? RecordedValue { bytes += 2 * value.bytes.count }
@@ -168,7 +168,7 @@ struct TurnRunner {
             guard bytes + error.message.utf8.count > RecordedValue.bytesMax else { return error }
             return .tooLarge("the error of \(subject)", limit: RecordedValue.bytesMax)
         }
-        // The size limit is checked after the user code has returned, so only the caller can handle it.
+        // Expose limit errors. The size is checked after user code returns, so user code cannot catch them.
         if let error = error as? DatabaseError, error.reason == .limit {
             return ActorError(error.reason.rawValue, error.message, group: "database")
         }

@@ -16,7 +16,8 @@ struct Activation: ActorProcedure {
             queues: parts.queues, connections: parts.connections)
     }
 
-    /// A node of an earlier release would drop the migration count, so the migrations would run again.
+    /// Throws if the kind has state migrations and the format version is below 4. An older node would drop
+    /// the stored migration count, which would make the migrations run twice.
     private func requireFormatOfMigrations() throws(ActorError) {
         guard !actor.kind.stateCoding.migrations.isEmpty, shard.store.formatVersion < .v4 else { return }
         throw .upgradePending("a state migration", needs: .v4)
@@ -24,8 +25,8 @@ struct Activation: ActorProcedure {
 
     // MARK: Creation
 
-    /// Writes one record with the actor's input, its run, and the effects of `onCreate` and `onWake`.
-    /// - Parameter tombstone: the remains of the previous actor at this address.
+    /// Creates the actor, writing its input, its run and the effects of `onCreate` and `onWake` in one
+    /// record. `tombstone` belongs to the previous actor at this address, if there was one.
     func create(by request: ActorRequest?, replacing tombstone: Tombstone?) throws {
         let caller: ShardRequest? = if case .request(let request) = shard.caller { request } else { nil }
         let (time, input, trace) = (actor.now, run.input, shard.caller?.trace)
@@ -68,7 +69,7 @@ struct Activation: ActorProcedure {
         at time: Timestamp, replacing tombstone: Tombstone?, wake: WakeTime, _ content: () -> [TurnOperation]
     ) throws(ActorError) {
         let inherited = tombstone.map { parts.deduplication.inherit(from: $0) } ?? []
-        // Sessions and keys without responses are unbounded, so they come last and may need extra records.
+        // Inherited entries are unbounded, so any that do not fit are written in later records.
         var bytes = 0
         let fitting = inherited.prefix {
             bytes += $0.byteCount
@@ -212,7 +213,7 @@ struct Activation: ActorProcedure {
         if let turn, !turn.isEmpty { actor.record(turn) {} }
     }
 
-    /// Repeats the work that needed a newer format version.
+    /// Retries the work that was waiting for a format upgrade.
     func resumeAfterUpgrade(_ entry: UpgradeWaitlist.Entry) {
         guard run.record.parking == nil else { return }
         // The migration or the quarantine was waiting for the upgrade. Reload the actor with its code.

@@ -6,7 +6,7 @@ import ApusStorage
 import ApusWorkflowCore
 import Logging
 
-/// A stored invocation or message, which may have been written by other code.
+/// A stored action invocation or message, possibly written by a different version of the program.
 enum PendingWork {
     case action(String, input: [UInt8])
     case message(queue: String, body: [UInt8])
@@ -31,7 +31,7 @@ enum PendingWork {
         }
     }
 
-    /// Explains that the kind lacks the action or queue; nil if it is declared.
+    /// Returns an error message if the kind does not declare the action or queue, and nil otherwise.
     func missingDeclaration(in kind: any ActorKindDefinition) -> String? {
         let (noun, name, isDeclared) =
             switch self {
@@ -44,7 +44,8 @@ enum PendingWork {
             "the code has no \(noun) \"\(name)\"; if you renamed it, declare it with `formerly: \"\(name)\"`"
     }
 
-    /// Explains why the kind cannot process the work; nil if it can. Runs the user's decoders.
+    /// Returns the reason that the kind cannot process the work, or nil if it can. This runs user-defined
+    /// decoders.
     func problem(in kind: any ActorKindDefinition) -> String? {
         if let missing = missingDeclaration(in: kind) { return missing }
         switch self {
@@ -109,7 +110,8 @@ struct CodeCompatibility: ActorProcedure {
         refreshStatus()
     }
 
-    /// Lists the actor as stalled for as long as a schedule or a message waits for other code.
+    /// Marks the actor as stalled while the deployed code cannot handle one of its schedules or queued
+    /// messages.
     func refreshStatus() {
         var reason = parts.schedules.table.blockedReason
         for (queue, _) in parts.queues.mailbox.counts where reason == nil && !actor.hasRunEnded {

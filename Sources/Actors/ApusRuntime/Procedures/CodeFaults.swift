@@ -22,7 +22,7 @@ struct CodeFaults: ActorProcedure {
             parts.database.connection.close()
             parts.traces.turnTrapped()
             let (caller, isAction) = (actor.turnCaller, actor.turn?.isAction ?? false)
-            // The thread that entered the turn never returns to end it.
+            // End the turn here, because the thread that started it will never return.
             actor.endTurnWithoutThread { if let caller { answer(caller, isAction: isAction) } }
         }
         // A running turn must end before the next activation begins.
@@ -40,10 +40,11 @@ struct CodeFaults: ActorProcedure {
             guard isAction, request.request.identity != nil else {
                 return request.reply(.failure(.codeTrapped))
             }
-            // A late copy of the request must not succeed after its sender has seen it fail (A13).
+            // Store the failure, so that a delayed duplicate cannot succeed after the client has seen it fail
+            // (A13).
             parts.deduplication.respond(to: request, with: .failure(.codeTrapped), actor)
         case .message(let message, let place, let done):
-            // The sender repeats a message that was not processed.
+            // Report `unavailable` so that the sender retries a message that was not processed.
             guard isAction, case .call = message.content else { return done(.unavailable) }
             place.partition.inbox.reject(message, place, .codeTrapped)
             let result = BatchResult.received(through: place.number, isHeld: false)
@@ -74,7 +75,8 @@ struct CodeFaults: ActorProcedure {
             return true
         }
         guard countStrike(reason) && shard.settings.rules.contains(.quarantinesFaults) || isLast else {
-            // The count is stored even for a leaving actor, whose next activation has the same code.
+            // Store the strike even if the actor is being unloaded, because its next activation runs the same
+            // code.
             actor.record([]) {}
             return actor.lifecycle.isLeaving
         }
@@ -82,7 +84,7 @@ struct CodeFaults: ActorProcedure {
         return true
     }
 
-    /// Returns whether the actor has reached the limit of strikes.
+    /// Adds a strike, and returns whether the actor has reached the limit.
     private func countStrike(_ reason: String) -> Bool {
         guard !actor.admission.allows(.runs) else { return run.strike(reason) }
         shard.upgradeWaitlist.add(actor.timerKey, address, until: .v2) { $0.strikes += 1 }

@@ -62,7 +62,7 @@ extension DescribedActor {
 }
 
 extension RunRecord {
-    /// The `run.id` of a description. It survives hibernation, failover and rewinds.
+    /// Returns the public `run.id`, which is stable across hibernation, failover and rewinds.
     func identifier(of actor: ActorID) -> String {
         var writer = ByteWriter(capacity: 32)
         for number in [lineage.origin ?? actor.rawValue, startedAt, lineage.restarts] {

@@ -18,7 +18,8 @@ struct Deactivation: ActorProcedure {
 
     /// Calls `onSleep`, records the run's waits, and unloads the actor (A5, W35).
     ///
-    /// Unless it must leave, the actor stays in memory while the outbox has no room for its hooks' messages.
+    /// If the outbox has no room for the messages that its hooks send, the actor stays in memory, unless
+    /// `mustLeave` is true or memory is low.
     func hibernate(mustLeave: Bool = false) {
         let mayStay = !mustLeave && !shard.live.capacity.isShortOfMemory
         var stays = mayStay && parts.outbox.hasSentOnWake && actor.overflowTarget != nil
@@ -42,7 +43,7 @@ struct Deactivation: ActorProcedure {
         leave()
     }
 
-    /// Records the run's waits, so that a restart neither wakes it early nor counts a crash.
+    /// Records the run's current waits, so that a restart does not wake the run early or treat it as crashed.
     func settle() {
         parts.retention.settle(lastActivity: Timestamp(rawValue: actor.lastActivity), actor)
         guard !actor.isParked else { return actor.record([]) {} }
@@ -67,7 +68,8 @@ struct Deactivation: ActorProcedure {
         }
     }
 
-    /// Stops waiting for the tasks of a leaving actor.
+    /// Cancels the remaining tasks of an actor that is being unloaded, and unloads it without waiting for
+    /// them.
     func abandonTasks() {
         guard case .leaving = actor.lifecycle else { return }
         run.tasks.forEach(actor.cancel)
@@ -84,8 +86,8 @@ struct Deactivation: ActorProcedure {
         hibernate(mustLeave: true)
     }
 
-    /// Lets senders that wait for a reply continue at the next owner. A message without an identity gets one,
-    /// under which the next owner stores its reply.
+    /// Redirects senders that await a reply to the partition's next owner. A request without an identity is
+    /// assigned an idempotency key, under which the next owner stores the reply.
     private func moveSenders() {
         let taken = run.history.uncompletedMessages
         var moved: [(request: ShardRequest, error: ActorError)] = []
@@ -115,7 +117,7 @@ struct Deactivation: ActorProcedure {
         actor.record(operations) { for (request, error) in moved { request.reply(.failure(error)) } }
     }
 
-    // MARK: Without user code
+    // MARK: Unloading without running hooks
 
     /// Unloads the actor, and reactivates it immediately from its last record.
     func reload(_ departure: Lifecycle.Departure = .reload) {
@@ -256,7 +258,7 @@ struct Deactivation: ActorProcedure {
             var response = error
             switch request.request.operation {
             case .steer: isCommand = true
-            // An earlier record may have stored the message.
+            // Report an unknown outcome, because an earlier record may have stored the message.
             case .send, .request: response = .moved
             default: break
             }
@@ -292,7 +294,7 @@ struct Deactivation: ActorProcedure {
         return stalled.record
     }
 
-    /// When this process must activate the unloaded actor again; nil if only a request or a message does so.
+    /// The time at which this process must reactivate the unloaded actor, or nil if it needs no timer.
     var nextWake: UInt64? {
         let (wake, lifecycle) = (actor.commit.wake, actor.lifecycle)
         // The delay keeps a record that is rejected in every activation from causing a busy loop.

@@ -5,8 +5,8 @@ import ApusStorage
 import ApusWorkflowCore
 import Foundation
 
-/// Replaces the data of a parked actor with an image, one piece in each record. Until the last piece, the
-/// parking reason marks the restore as incomplete, so no code sees half an actor, even after a crash.
+/// Restores a parked actor from a backup image, writing one piece per record. The parking reason marks the
+/// restore as incomplete until the last piece, so user code never sees partial data, even after a crash.
 struct ImageRestore: ActorProcedure {
     let actor: LiveActor
 

@@ -5,7 +5,8 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 
-/// Performs a management command on an actor in memory. Its record also stores who gave the command.
+/// Performs a management command on an actor in memory, and records the command and its author in the run
+/// record.
 struct ManagementCommand {
     private let actor: LiveActor
     private let steering: Steering
@@ -15,17 +16,18 @@ struct ManagementCommand {
         (self.actor, self.steering, self.request) = (actor, steering, request)
     }
 
-    /// Why the actor is parked, unless it was only loaded without its code for this command.
+    /// The actor's parking state. It is nil if the actor was loaded without its code just for this command.
     private var parking: Parking? { actor.lifecycle.isCommandOnly ? nil : actor.run.record.parking }
 
-    /// Why the code of this process cannot load the actor.
+    /// The error to report if the deployed code cannot read the actor's state or database.
     private var unreadable: ActorError? {
         actor.partition.actors.unreadable[actor.id].map {
             $0.reason == ActorError.stateUnreadable.message ? .stateUnreadable : .databaseUnreadable
         }
     }
 
-    /// - Parameter violation: the outcome if the actor does not meet the command's condition.
+    /// Performs the command and replies. If `violation` is set, the command's condition was not met, and
+    /// `violation` is sent as the reply instead.
     func perform(unless violation: SteeringOutcome? = nil) {
         actor.touch()
         defer {
@@ -48,7 +50,8 @@ struct ManagementCommand {
         }
     }
 
-    /// - Returns: the detail of the response if the command changed nothing; otherwise nil.
+    /// Executes the command. Returns the response text if nothing changed, or nil if the reply is sent
+    /// elsewhere.
     private func dispatch() throws -> String? {
         let status = parking?.statusName ?? actor.run.record.status.name
         guard
@@ -75,7 +78,7 @@ struct ManagementCommand {
             if let parent = request.parent, parent.actor != actor.run.record.parent?.actor {
                 return "the run was not started by \(steering.by)"
             }
-            // A waiting restart may still continue a run that has ended.
+            // An ended run may still need cancelling if a suspended call is about to restart it.
             let isMoot = actor.hasRunEnded && !actor.partition.calls.hasSuspended(to: actor.address)
             if isMoot || !waitsForRelease() { return try commands.cancel(rollback: rollback) }
         case .park: return park()
@@ -95,14 +98,16 @@ struct ManagementCommand {
         return nil
     }
 
-    /// Makes another run's command wait while the actor is parked, because that run cannot repeat it.
+    /// Suspends a command from another run until the actor is released, because that run cannot retry it.
+    /// Returns whether the command was handled this way.
     private func waitsForRelease() -> Bool {
         guard request.isStoredCall, let parking else { return false }
         actor.rejectParked(request, .parked(actor.address, parking))
         return true
     }
 
-    /// Repeats the command later if the state store lacks some of the actor's records.
+    /// Defers the command until the state store has applied the actor's records. Returns false if it already
+    /// has.
     private func waitsForStateStore() -> Bool {
         let (partition, request) = (actor.partition, request)
         guard actor.appliedPosition < actor.lastPosition else { return false }

@@ -51,7 +51,7 @@ final class ReplayCheckStore: HostStore {
     func actor(_ id: ActorID, in partition: PartitionID) -> StoredActor? { actors.first { $0.id == id } }
     func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] { actors.map { ($0.id, 0) } }
 
-    /// Lists no actors, so that no background scan expires the actor.
+    /// Returns no actors, so that the retention scan cannot expire the actor being checked.
     func actors(in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?) -> [StoredActor] {
         []
     }
@@ -76,7 +76,7 @@ final class ReplayCheckStore: HostStore {
 }
 
 extension StoredActor {
-    /// The actor without any parking, pause or stall, and due immediately.
+    /// A copy of the actor that is due immediately and is not parked, paused or stalled.
     var readyToWake: StoredActor {
         get throws {
             var record =

@@ -41,7 +41,7 @@ package final class ReplayChecker {
         store.close()
     }
 
-    /// - Returns: the incompatibilities of a saved actor; nil if there are none.
+    /// Returns a description of a saved run's incompatibilities with `kinds`, or nil if there are none.
     package static func mismatch(
         of run: SavedRun, for kinds: [any ActorKindDefinition]
     ) async throws -> String? {

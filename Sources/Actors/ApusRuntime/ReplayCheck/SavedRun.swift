@@ -33,7 +33,7 @@ package struct SavedRun: Codable, Sendable {
         self.history = history.map { Data($0.encoded()) }
     }
 
-    /// Returns the run with the actor's pending work.
+    /// Returns a copy that includes the actor's queued messages and schedules.
     func adding(_ messages: [[UInt8]], _ table: ScheduleTable) -> SavedRun {
         var run = self
         run.messages = messages.map { Data($0) }
@@ -92,7 +92,7 @@ package struct SavedRun: Codable, Sendable {
                 return StoredItem(
                     id: TurnOperation.itemID(try HistoryEntry.decode(body).sequence), body: body)
             }
-            // The readers of these spaces take names and numbers from the bodies.
+            // A placeholder ID is enough, because messages and schedules are identified by their bodies.
             let item = { (body: Data) in StoredItem(id: [0], body: Array(body)) }
             return [
                 .history: entries, .message: messages?.map(item) ?? [], .schedule: schedules?.map(item) ?? [],

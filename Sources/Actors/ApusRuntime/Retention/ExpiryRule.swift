@@ -106,7 +106,7 @@ extension ActorKindDefinition {
 }
 
 extension HistoryEntry {
-    /// Whether the operation continues without a message from a client.
+    /// Whether the entry is a pending call or step, which makes progress without client activity.
     fileprivate var awaitsResult: Bool {
         switch operation {
         case .call(_, _, .waiting), .step(.started, _, _, _), .step(.retrying, _, _, _): true

@@ -5,14 +5,15 @@ import ApusStorage
 import ApusWorkflowCore
 import Logging
 
-/// Finds and destroys the actors of a partition whose retention period has ended.
+/// Finds and destroys a partition's actors whose retention period has ended.
 ///
 /// Expiry times are not stored, so a changed policy applies to existing actors. A scan keeps the times of the
 /// next hour in memory, and the earliest later time starts the next scan. Actors in memory are reviewed when
 /// they hibernate, and while they are in use if their period counts from the end of the run.
 final class ExpirySweep {
     private static let horizon = Duration.hours(1)
-    /// Gives clients time to reconnect after a failover, and separates scans when `upcoming` is full.
+    /// The maximum delay before the first scan, which lets clients reconnect after a failover. It is also the
+    /// minimum delay before a rescan when `upcoming` is full.
     private static let delayMax = Duration.seconds(60)
     private static let upcomingMax = 4_096
     private static let actorsPerStep = 64
@@ -39,7 +40,8 @@ final class ExpirySweep {
 
     private var now: Timestamp { partition.now(shard.reading) }
 
-    /// Records which kinds have a policy from now on. Call this before the partition serves a request.
+    /// Loads the expiry rules and schedules the first scan. Call this before the partition serves any
+    /// request.
     func start() {
         guard rules == nil else { return }
         let periods = shard.kinds.compactMapValues(\.shortestRetention)
@@ -78,14 +80,14 @@ final class ExpirySweep {
         return rules
     }
 
-    /// Writes the pending items of the partition. Call this after an actor was created.
+    /// Writes the deferred rule changes. Call this after creating an actor.
     func storeRules() {
         if !unstored.isEmpty {
             partition.record(exchange(&unstored, with: []).map(TurnOperation.ofPartition))
         }
     }
 
-    /// When a hibernated actor expires unless it is used again; nil if it does not.
+    /// Returns when a hibernated actor expires if it stays unused, or nil if it cannot expire.
     func expiry(of actor: StoredActor, exactUntil horizon: UInt64 = .max) throws -> UInt64? {
         // A run whose step is queued looks like one that waits for a message, but is not idle.
         guard partition.actors.problem(of: actor.id) == nil, partition.claims[actor.id].isEmpty else {
@@ -158,7 +160,7 @@ final class ExpirySweep {
         return actors.filter(scheduleUnlessOverdue).map(\.id)
     }
 
-    /// - Returns: whether the actor has expired already.
+    /// Schedules the actor's expiry, or returns true if it has already expired.
     private func scheduleUnlessOverdue(_ actor: StoredActor) -> Bool {
         guard partition.actors[actor.id] == nil else { return false }
         do {

@@ -26,7 +26,7 @@ final class KeySweep {
         due = (shard.reading.wall + Self.firstDelay).rawValue
     }
 
-    /// Does a bounded part of the sweep.
+    /// Sweeps the next batch of deduplication entries.
     func step() {
         do {
             if unswept.isEmpty { try readActors() }
@@ -46,7 +46,7 @@ final class KeySweep {
         let actors = try shard.store.heads(
             in: partition.id, kind: nil, limit: Self.actorsPerStep, after: last)
         if actors.count == Self.actorsPerStep { cursor = actors.last?.address }
-        // A tombstone is deleted as a whole.
+        // Skip tombstones, which have their own expiry timer.
         unswept = actors.reversed().filter { !$0.isTombstone }.map { ($0.id, []) }
     }
 
@@ -56,7 +56,8 @@ final class KeySweep {
         guard partition.actors[id] == nil else { return 0 }
         var (core, count) = (DeduplicationCore(), 0)
         core.unreadFrom = first
-        // The items of a session are spread over several pages, and expire together.
+        // Load all sessions before sweeping, because one session's entries can span pages and must expire
+        // together.
         while let from = core.unreadFrom, count == 0 || !core.hasSessions {
             let page = try shard.store.requests(
                 from: from, limit: Self.itemsPerStep, of: id, in: partition.id)

@@ -1,19 +1,20 @@
 import ApusBase
 import ApusStorage
 
-/// The encodings of the item space `.retention`.
+/// The item IDs and encoding of the `.retention` item space. Every value is a timestamp.
 ///
-/// An actor has up to two items. The partition has one for each kind with a retention policy: its identifier
-/// is the kind's name, and its value is the time since which the use of that kind's actors is recorded.
+/// An actor stores up to two items, under `lastUseID` and `keptID`. A partition stores one item for each kind
+/// that has a retention policy, keyed by kind name, with the time at which usage tracking began.
 package enum RetentionItem {
     private static let version: UInt8 = 1
 
-    /// An upper bound of the time of the actor's last use.
+    /// The ID of the item that stores an upper bound on the actor's last-use time.
     static let lastUseID: [UInt8] = [1]
-    /// Present if the actor is exempt from its kind's policy. The value is the time of the exemption.
+    /// The ID of the item that exempts the actor from its retention policy. Its value is the time of the
+    /// exemption.
     static let keptID: [UInt8] = ActorImage.keptID
 
-    /// - Parameter time: microseconds since 1970.
+    /// Encodes a time in microseconds since 1970.
     package static func encode(_ time: UInt64) -> [UInt8] {
         var writer = ByteWriter(capacity: 11)
         writer.byte(version)

@@ -13,7 +13,7 @@ final class Sweeper {
         (self.partition, expiry, keys) = (partition, ExpirySweep(partition), KeySweep(partition))
     }
 
-    /// Call this whenever the partition starts or resumes serving.
+    /// Schedules the sweeps. Call this whenever the partition starts or resumes serving.
     func start() {
         expiry.start()
         arm()
@@ -50,9 +50,10 @@ final class Sweeper {
     }
 }
 
-/// When the sweepers of a shard's partitions are due.
+/// The timers of the sweepers on one shard.
 ///
-/// These are not among the shard's timers, so a test's virtual clock does not stop for them.
+/// They are separate from the shard's other timers, so that tests that advance to the next deadline skip
+/// them.
 final class SweepTimers {
     /// The pause after each step, which leaves most of the shard's time to requests.
     private static let pauseMicros: UInt64 = 2_000

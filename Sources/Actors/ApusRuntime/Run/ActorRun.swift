@@ -15,7 +15,7 @@ struct ActorRun {
     var record: RunRecord { run.state.core.record }
     var status: StoredRunStatus { run.state.core.record.status }
     var history: WorkflowCore { run.state.core.history }
-    /// The history that a deploy would find now, including the running attempts.
+    /// The history as it would be stored if the run were interrupted now, including its running attempts.
     var entriesIfInterrupted: [HistoryEntry] { run.state.core.entriesIfInterrupted(at: run.now) }
     var input: [UInt8]? { run.state.input }
     /// The history of the previous run, if the run was restarted in this activation.
@@ -47,7 +47,7 @@ struct ActorRun {
     }
 
     func loadHistory() throws { try run.execution.loadHistory() }
-    /// Executes the code from its beginning, unless this activation has done so already.
+    /// Starts the workflow code, unless it has already started in this activation.
     func start() { if run.execution.tasks.isEmpty { run.execution.start() } }
 
     /// Continues a run that was loaded from storage.
@@ -58,12 +58,13 @@ struct ActorRun {
         run.execution.wake(hasStalledHere: hasStalledHere, wakeHook)
     }
 
-    /// Interrupts the running steps. The next record stores that.
+    /// Interrupts the running steps. The change is written with the next record.
     func interruptSteps() { run.steps.interrupt() }
     func recordAttempts() { run.attempts.record(olderThan: .zero) }
     func beginHeldSteps() { run.steps.beginHeld() }
-    /// Ends the code in this activation: every wait and every later operation throws (W45).
-    /// - Parameter isCancelled: whether to cancel its tasks, which is unnecessary if the code only waits.
+    /// Closes the current execution, so that pending waits and later operations throw (W45).
+    /// - Parameter isCancelled: Whether to cancel its tasks too, which is unnecessary if they are all
+    ///   waiting.
     func close(isCancelled: Bool = true) { run.execution.close(isCancelled: isCancelled) }
     /// Abandons quarantined code without resuming or cancelling it. Its tasks stay in memory.
     func abandonWithoutCancelling() { run.execution.abandonWithoutCancelling() }
@@ -86,14 +87,14 @@ struct ActorRun {
     func markChanged(_ isChanged: Bool = true) { run.state.core.isChanged = isChanged }
     func replaceRecord(by record: RunRecord) { run.state.core.replaceRecord(by: record) }
     func note(_ steering: CommandRecord) { run.state.core.note(steering) }
-    /// Notes an actor that has called this actor or sent it a message. The next record stores that.
+    /// Adds an actor to the run's list of callers. The change is written with the next record.
     func note(caller: ActorAddress) {
         guard caller != run.host.address, run.host.formatVersion >= .v3 else { return }
         run.state.core.note(caller: caller.description)
     }
     func park(_ parking: Parking) { run.state.core.park(parking) }
     func unpark() { run.state.core.unpark() }
-    /// - Returns: whether the actor has reached the limit of strikes.
+    /// Records a trap or a hang, and returns whether the actor has reached the quarantine limit.
     func strike(_ reason: String) -> Bool { run.state.core.strike(reason, at: run.now) }
     /// Returns the operations that cancel the child runs which end with this run.
     func cancelChildren() -> [TurnOperation] { ChildRuns(run: run).cancelAll() }
@@ -113,7 +114,7 @@ struct ActorRun {
     var nextEvent: UInt64? { run.waits.nextEvent }
     /// When the run or a schedule next needs the actor's timer.
     func nextDeadline() -> UInt64 { run.waits.nextDeadline() }
-    /// When the progress of a waiting run needs a record of its own, in microseconds of the wall clock.
+    /// The wall-clock time, in microseconds, by which a waiting run's pending operations must be recorded.
     var progressDeadline: UInt64 { run.state.waits.progressDeadline }
     func noteWait(at wallTime: UInt64) { run.state.waits.noteWait(at: wallTime) }
     func timeOutSteps(at time: Timestamp) { run.steps.timeOut(at: time) }
@@ -128,7 +129,7 @@ struct ActorRun {
         run.messages.handOver(message, then)
     }
 
-    /// Returns to their queues the messages that the code has taken and not completed.
+    /// Requeues the messages that the run has received but not completed.
     func returnTakenMessages() -> [TurnOperation] {
         HeldMessages(in: run.state.core.history).all.map(run.messages.putBack)
     }
@@ -150,7 +151,7 @@ struct ActorRun {
     func delaysCommand() -> Bool { run.catchUp.delayCommand() }
 }
 
-/// Operations that belong in one record, and what to do when that record is committed.
+/// A group of operations to write in one record, and a callback to run after the commit.
 struct RunChange {
     var operations: [TurnOperation] = []
     var committed: () -> Void = {}

@@ -1,9 +1,10 @@
 import ApusBase
 import ApusWorkflowCore
 
-/// Adds slow first attempts to the history, so that changed code finds them after a crash.
+/// Records a step's first attempt in the history if it runs for more than 50 ms, so that a replay after a
+/// crash can detect the interrupted step even if the code has changed.
 ///
-/// Recording every attempt would double the commits of a fast step.
+/// Fast attempts are not recorded, because that would double the number of commits per step.
 struct AttemptRecorder {
     struct State {
         fileprivate var deadline: UInt64 = .max
@@ -16,7 +17,7 @@ struct AttemptRecorder {
     /// When `record` is next due, in microseconds since 1970.
     var deadline: UInt64 { run.state.core.steps.isEmpty ? .max : run.state.attempts.deadline }
 
-    /// Call this when an effect does not return at once. The caller arms the timer.
+    /// Sets the recording deadline when a step's body suspends. The caller must arm the actor's timer.
     func noteSuspension() {
         guard run.state.core.steps.count == 1 || deadline == .max else { return }
         run.state.attempts.deadline = (run.now + Self.delay).rawValue

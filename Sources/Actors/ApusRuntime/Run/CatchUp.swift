@@ -8,7 +8,7 @@ import ApusWorkflowCore
 /// it had been executing all the time.
 struct CatchUp {
     struct State {
-        /// Events that are due up to this time are overdue.
+        /// When the catch-up began. Events due up to this time count as overdue.
         fileprivate let startedAt: UInt64
         fileprivate(set) var deadline: UInt64
         /// Branch completions that are deferred until the replay reaches the steps that a crash interrupted.
@@ -18,11 +18,12 @@ struct CatchUp {
         fileprivate var isCheckQueued = false
     }
 
-    /// The wake-up delay above which a catch-up begins. These three constants are in microseconds.
+    /// The wake-up delay, in microseconds, above which a catch-up begins.
     private static let lateness: UInt64 = 20_000
-    /// Events whose due times are this close are handled together.
+    /// The interval, in microseconds, within which due events are handled together.
     private static let window: UInt64 = 1_000
-    /// How long the code may take to reach its next step or wait before ordered delivery is abandoned.
+    /// How long the workflow may take to reach its next step or wait, in microseconds. After that, the
+    /// catch-up ends.
     private static let timeout: UInt64 = 1_000_000
 
     let run: RunContext
@@ -45,7 +46,7 @@ struct CatchUp {
         run.state.catchUp == nil || run.forks.isEmpty && run.host.scheduleTimer.map { $0 > run.now } ?? true
     }
 
-    /// Whether a crash may have interrupted a step that the replay has not reached, and so not recorded, yet.
+    /// Whether the replay has yet to reach, and record, a step that a crash may have interrupted.
     private var hasUnrecordedSteps: Bool {
         run.state.catchUp != nil && !run.state.core.isClosed && run.state.core.hasUnreachedCrashSite
     }
@@ -57,7 +58,8 @@ struct CatchUp {
         return true
     }
 
-    /// Delays the end of a branch, which can end its race, until interrupted steps are in the history.
+    /// Defers a branch's completion until interrupted steps are recorded, because completing it could end a
+    /// race.
     func delayEnd(of branch: WorkflowCore.Node, _ end: @escaping () -> Void) {
         guard let catchUp = run.state.catchUp, run.isOpen(branch) else { return end() }
         run.state.core.history.noteEnd(of: branch)

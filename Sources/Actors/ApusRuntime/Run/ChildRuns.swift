@@ -6,7 +6,7 @@ import ApusWorkflowCore
 
 /// Starts child runs, and cancels those that end with this run.
 struct ChildRuns {
-    /// How much of the call that starts a child is already in the history.
+    /// The recorded state of the call that starts a child.
     private enum Progress { case new, sent, answered }
     private typealias Start = (call: OutgoingCall, progress: Progress)
 
@@ -35,7 +35,7 @@ struct ChildRuns {
         try await inOpenRun(scope) {
             // An actor that already existed is not this run's child.
             guard isOwn else { return run.state.core.stopExpecting(child: child) }
-            // A replay also passes children that were forgotten because they had ended.
+            // A replay also reaches ended children that were already removed from the run record.
             let isLinked = progress == .answered && run.host.formatVersion >= .v3
             if !run.state.core.adopt(child: child, isKnownLinked: isLinked), progress == .new {
                 run.stall(Self.tooManyChildren)

@@ -23,7 +23,7 @@ struct Compensations {
 
     // MARK: Tracking
 
-    /// Makes the compensation of a step due, and returns the operations for the step's record.
+    /// Adds a pending compensation for a step, and returns the operations to include in the step's record.
     func add(_ step: StepExecution, _ result: OperationResult?) -> [TurnOperation] {
         guard step.request.rollback != nil else { return [] }
         // Replace any earlier entry: compensations run in reverse entry order, so entries must be ordered by
@@ -35,8 +35,8 @@ struct Compensations {
         return operations + [run.entry(due, at: node)]
     }
 
-    /// Makes the compensation of a `rollbackOnFailure` step due before an attempt, so that it is found after
-    /// any kind of interruption.
+    /// Adds the compensation of a `rollbackOnFailure` step before an attempt starts, so that it survives any
+    /// interruption.
     func addBeforeAttempt(of step: StepExecution) -> [TurnOperation] {
         guard step.request.compensatesFailure else { return [] }
         guard run.state.core.history.rollback(of: step.node) != nil else { return add(step, nil) }
@@ -44,7 +44,7 @@ struct Compensations {
         return []
     }
 
-    /// Keeps the code that compensates a step, if the history has that compensation.
+    /// Stores the closure that compensates a step, if the history contains a compensation for that step.
     func register(_ request: StepRequest, at step: WorkflowCore.Node, _ result: OperationResult?) {
         guard let body = request.rollback, let node = run.state.core.history.rollback(of: step) else {
             return
@@ -64,7 +64,7 @@ struct Compensations {
         )
     }
 
-    /// Registers the compensation of a step at which a replay ends because the step was interrupted.
+    /// Registers the compensation of an interrupted step, which is where the replay stops.
     func register(interrupted request: StepRequest) {
         guard run.isOpen(request.scope),
             let node = run.state.core.history.node(named: run.steps.name(of: request), in: request.scope),
@@ -75,7 +75,7 @@ struct Compensations {
         register(request, at: node, result)
     }
 
-    /// Notes whether a fork ends before the code of all of its compensations is known.
+    /// Sets `isIncomplete` if a fork is ending before all of its compensation closures have been registered.
     func noteEnd(ofFork node: WorkflowCore.Node) {
         if run.state.core.history.rollbacks(under: node).contains(where: {
             run.state.compensations.code[$0] == nil
@@ -107,7 +107,7 @@ struct Compensations {
         }
     }
 
-    /// Drops all code, which may refer to the actor and would keep it in memory.
+    /// Releases all compensation closures, which may retain the actor.
     func removeAll() { run.state.compensations = State() }
 
     // MARK: Running

@@ -19,7 +19,7 @@ struct ForkRunner {
     fileprivate final class Execution {
         let request: ForkRequest
         let node: Node
-        /// Gives forks a deterministic order.
+        /// The ticket that orders this fork deterministically relative to others.
         let ticket: RunCore.Ticket
         /// The recorded outcomes, if the branches are replayed only to register their compensations.
         let recorded: [BranchResult]?
@@ -50,7 +50,7 @@ struct ForkRunner {
     var taskCount: Int { run.state.forks.branches.count }
     var isEmpty: Bool { run.state.forks.open.isEmpty }
 
-    /// The scopes that the code is in, except those of branches that have ended.
+    /// The scopes that the workflow is currently executing, excluding those in finished branches.
     var activeScopes: [Node] {
         let ended = Set(
             run.state.forks.open.values.flatMap { scopes(of: $0, ended: true) }.flatMap {
@@ -59,7 +59,7 @@ struct ForkRunner {
         return run.state.core.history.openScopes(in: .root).filter { !ended.contains($0) }
     }
 
-    /// The stoppable fork whose first branch has this scope.
+    /// Returns the running fork whose first branch, which waits for the stop message, has the given scope.
     func fork(stoppedBy scope: Node) -> Node? {
         run.state.forks.open.values.first { $0.scopes[0] == scope }?.node
     }
@@ -98,7 +98,7 @@ struct ForkRunner {
             if let items = request.items, run.host.formatVersion >= .v4,
                 let entry = run.state.core.history.record(items, of: node)
             {
-                // Effects wait for this record, so an item never runs under another item's keys.
+                // Record the item order before any step runs, so that items keep their idempotency keys.
                 run.host.record([TurnOperation(entry)])
             }
         }
@@ -225,7 +225,7 @@ struct ForkRunner {
         run.stops.forget(node)
     }
 
-    /// Makes forks throw, because their code is closed.
+    /// Fails the given forks with `RunClosed`.
     func abort(_ nodes: [Node]) {
         let forks = nodes.compactMap { run.state.forks.open.removeValue(forKey: $0) }
         for fork in forks.sorted(by: { $0.ticket < $1.ticket }) {

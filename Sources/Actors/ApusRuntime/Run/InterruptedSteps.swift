@@ -1,6 +1,7 @@
 import ApusWorkflowCore
 
-/// The steps and compensations of a run that began and did not end, outside of branches that ended earlier.
+/// The steps and compensations that a run started but did not finish. Steps in cancelled branches are
+/// excluded.
 struct InterruptedSteps {
     private(set) var entries: [HistoryEntry]
 
@@ -20,8 +21,8 @@ struct InterruptedSteps {
     /// Keeps only the steps with these sequence numbers.
     mutating func keep(_ sequences: Set<UInt64>) { entries.removeAll { !sequences.contains($0.sequence) } }
 
-    /// A clause for the outcome of a command; empty if there are no such steps.
-    /// - Parameter run: the name of the run, before the command changes it.
+    /// Returns text that lists the steps in a command's response, or an empty string if there are none.
+    /// - Parameter run: The run's name before the command, from which the idempotency keys are derived.
     func clause(run: [UInt8], _ lineage: RunLineage) -> String {
         guard !entries.isEmpty else { return "" }
         let steps = entries.prefix(Self.listedMax).map { entry in

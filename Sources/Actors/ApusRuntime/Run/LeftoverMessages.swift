@@ -5,7 +5,7 @@ import ApusProtocol
 import ApusWorkflowCore
 import Logging
 
-/// Handles the messages that are still queued when a run ends, or wants to end.
+/// Handles messages that are still queued when a run ends or calls `endIfQueuesAreEmpty`.
 struct LeftoverMessages {
     let run: RunContext
 
@@ -31,7 +31,7 @@ struct LeftoverMessages {
         throw RunClosed()
     }
 
-    /// Records a check, with whether the queues were empty as its value.
+    /// Adds a history entry that stores whether the queues were empty.
     func entry(at node: WorkflowCore.Node) -> TurnOperation {
         run.entry(.turn(.completed(value: Array("\(counts.isEmpty)".utf8))), at: node)
     }

@@ -23,7 +23,7 @@ final class MessageSelector {
     func select(at time: Timestamp, _ host: any RunHost) -> QueuedMessage? {
         host.queues.reveal(in: queue, at: time.rawValue)
         let ready = host.queues.mailbox.ready(in: queue)
-        // Forgets the messages that other waits have taken.
+        // Prune the numbers of messages that are no longer queued.
         if rejected.count > 2 * ready.count { rejected.formIntersection(ready.map(\.number)) }
         for message in ready where !rejected.contains(message.number) {
             if let matches = filter.matches, !host.enter(.value, { matches(message.body) }) {

@@ -1,14 +1,16 @@
 import ApusWorkflowCore
 import Synchronization
 
-/// Makes a run wait before it can send more messages, while its actor has exceeded the outbox's limit (I18).
+/// Applies backpressure to a run whose actor has exceeded the outbox limit (I18).
 ///
-/// A run's turn may exceed that limit, because failing the turn would fail the run. Recorded operations and
-/// steps without a `commit:` send nothing, and wait only if the run's hooks send messages.
+/// A workflow turn may exceed the limit, because rejecting it would fail the run. Later operations that can
+/// send messages then wait here. Replayed operations never wait. Steps without `commit:` wait only if the
+/// run's hooks send messages.
 struct OutboxGate {
-    /// A class, so that reading `isClosed` does not overlap with an access to the run's state.
+    /// The gate's state. It is a class so that reading it does not conflict with exclusive access to
+    /// `RunState`.
     final class State {
-        /// The run's code reads this on any thread.
+        /// Whether new operations must check the outbox. Workflow code reads this from any thread.
         fileprivate let isClosed = Atomic<Bool>(false)
         fileprivate let hooksSend: Atomic<Bool> = Atomic(false)
     }
@@ -25,7 +27,8 @@ struct OutboxGate {
         run.state.outbox.isClosed.store(true, ordering: .relaxed)
     }
 
-    /// Call this when the code starts, and after a turn has sent messages.
+    /// Updates `isClosed` from the outbox. Call this when the workflow starts and after a turn sends
+    /// messages.
     func refresh() { run.state.outbox.isClosed.store(run.host.overflowTarget != nil, ordering: .relaxed) }
 
     @concurrent func pass(_ name: String, in scope: WorkflowCore.Node) async throws {

@@ -12,16 +12,19 @@ struct ReplayAudit {
         /// The operation at which the previous execution stopped, by scope.
         fileprivate var expected: [HistoryPath: (name: String, probe: Probe)] = [:]
         fileprivate var checked: Set<HistoryPath> = []
-        /// Ends the audit, because another replay could stall the run and hang the test.
+        /// Whether a difference was found. The audit then stops, because another replay could stall the run
+        /// and hang the test.
         fileprivate var hasFinding: Bool = false
     }
 
-    /// Rolls back a turn.
+    /// The error thrown to roll back a probed turn.
     private struct Discarded: Error {}
 
     let run: RunContext
 
-    /// - Throws: `RunClosed` to end this execution for the replay.
+    /// Compares a new operation with the one that the previous execution reached, or starts a replay to do
+    /// so.
+    /// - Throws: `RunClosed` if a replay is started.
     @concurrent func check(
         _ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe = { [] }
     ) async throws {
@@ -53,8 +56,8 @@ struct ReplayAudit {
         }
     }
 
-    /// Compares the values of two executions. A turn may use `UUID()` itself, so a value counts only if each
-    /// execution produces it repeatably.
+    /// Describes how the values of two executions differ, or returns nil if they match. Values that vary
+    /// within one execution are ignored, because a turn may legitimately call `UUID()`.
     private func difference(_ first: Probe, _ second: Probe) -> String? {
         // Ignore the order of array elements, because equal sets can encode differently.
         func same(_ one: [UInt8], _ other: [UInt8]) -> Bool {

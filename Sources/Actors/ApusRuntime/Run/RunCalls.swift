@@ -20,7 +20,7 @@ struct RunCalls {
         }
     }
 
-    /// - Returns: the output of the action; nil after the timeout.
+    /// Calls an action on another actor. Returns its output, or nil if the call times out.
     @concurrent func call(
         _ name: String, in scope: Node, _ outgoing: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {

@@ -5,9 +5,9 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 
-/// Performs one management command on a run, as one record.
+/// Performs a management command on a run, writing its effects in a single record.
 ///
-/// Each command returns nil if it has confirmed a change, or else the reason why it changed nothing.
+/// Each command method returns nil if it changed the run, or a message that explains why nothing changed.
 struct RunCommands {
     struct State {
         fileprivate(set) var previousEntries: [HistoryEntry]?
@@ -20,9 +20,10 @@ struct RunCommands {
         var parent: ParentLink?
         /// Whether another run sent the command.
         var isFromRun = false
-        /// False if the actor was loaded without its code.
+        /// Whether the actor's code is loaded.
         var hasCode = true
-        /// Throws if the actor is parked, or cannot run code although the command needs that.
+        /// Checks that the command can be applied. It throws if the actor is parked, or if `needsCode` is
+        /// true and the actor's code cannot run.
         var claimActor: (_ needsCode: Bool) throws -> Void
         /// Adds the command to the run's record, and prepares the response with this detail.
         var confirm: (_ detail: String) -> RunChange
@@ -32,7 +33,8 @@ struct RunCommands {
     let request: Request
     private var reset: RunReset { RunReset(run: run) }
 
-    /// - Returns: the reason if there is nothing to do.
+    /// Checks whether the run's status allows a command. Returns nil to proceed, or the reason that the
+    /// command has no effect.
     private func admit(_ command: RunCore.Command) throws(ActorError) -> String? {
         switch run.state.core.verdict(on: command) {
         case .perform, .compensateFirst: return nil
@@ -112,7 +114,7 @@ struct RunCommands {
             replay(detail, with: operations)
             return nil
         }
-        // A replay would interrupt the attempts of other branches.
+        // Do not replay, because that would interrupt running attempts in other branches.
         run.host.record(RunChange(operations: operations) + request.confirm(detail))
         run.host.arm()
         return nil
@@ -194,7 +196,7 @@ struct RunCommands {
         try request.claimActor(true)
         if let parent = request.parent { run.state.core.link(to: parent, isNew: false) }
         if !hasEnded { run.steps.interrupt(isFinal: true) }
-        // The new run takes the messages that this one has not completed.
+        // Requeue uncompleted messages, so that the restarted run receives them.
         let returned = hasEnded ? [] : run.messages.requeue(from: run.forks.activeScopes)
         try perform(command, returned, "restarted" + outcome)
         return nil
@@ -235,7 +237,7 @@ struct RunCommands {
         steps.clause(run: run.host.runName(run.state.core.record.lineage), run.state.core.record.lineage)
     }
 
-    /// The clause for steps that a rewind or a restart removes from the history.
+    /// Describes the interrupted steps that a rewind or restart discards, for the command's response.
     private func clause(discarding steps: InterruptedSteps) -> String {
         let skipsRollbacks = run.state.core.record.status == .stalled && !declaredRollbacks(of: steps).isEmpty
         return clause(for: steps) + (skipsRollbacks ? "; a stalled run cannot compensate these steps" : "")
@@ -291,7 +293,7 @@ struct RunReset {
         } catch { throw ActorError.notRecoverable(error.description) }
     }
 
-    /// Closes the code, and rewinds or restarts the run.
+    /// Closes the current execution, and rewinds or restarts the run.
     fileprivate func apply(_ action: PendingCommand.Action) throws -> [TurnOperation] {
         switch action {
         case .rewind(let step):
@@ -321,8 +323,8 @@ struct RunReset {
         }
     }
 
-    /// Also deletes the dead letters of messages that the run processes again, and the entries that released
-    /// those messages. A message that fails again gets a new dead letter.
+    /// Extends `recovery` to delete the dead letters and completion entries of the messages that will be
+    /// reprocessed. A message that fails again is dead-lettered again.
     fileprivate func recallingDeadLetters(for recovery: RunRecovery) -> RunRecovery {
         let letters = Dictionary(grouping: run.host.queues.mailbox.movedMessages, by: \.origin)
         guard !letters.isEmpty else { return recovery }

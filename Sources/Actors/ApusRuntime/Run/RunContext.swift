@@ -10,8 +10,8 @@ import Synchronization
 ///
 /// `@unchecked Sendable`: except for `positions` and `outbox`, it is used only on the shard's thread.
 final class RunState: @unchecked Sendable {
-    // Use the core directly: Swift 6.3 miscompiles a `_read` accessor for it in debug builds.
-    // Each step accesses the core some twenty times. Debug builds check that accesses do not overlap.
+    // Do not wrap this in a `_read` accessor, which Swift 6.3 miscompiles in debug builds. Release builds
+    // skip exclusivity checks, because each step accesses it about twenty times.
     #if !DEBUG
     @exclusivity(unchecked)
     #endif
@@ -131,7 +131,7 @@ struct RunContext: Sendable {
         }
         let place: (node: Node, recorded: HistoryOperation?)
         do { place = try state.core.history.visit(.name(name), kind: kind, in: scope) } catch {
-            // Replay-only code repeats a name if it catches the error that ends it and tries again.
+            // During a replay-only execution, code that catches `RunClosed` and retries reuses the name.
             let isRepeat = error.reason == .nameReused && state.core.history.isReplayOnly(scope)
             throw isRepeat && execution.toleratesCallAfterEnd() ? RunClosed() : stall(error)
         }
@@ -151,7 +151,8 @@ struct RunContext: Sendable {
         put(state.core.note(operation, at: node, now), at: node)
     }
 
-    /// Everything except the path that the idempotency key of a new operation in this scope depends on.
+    /// Returns the bytes that, together with its path, determine the idempotency key of a new operation in
+    /// `scope`.
     func executionName(in scope: Node) -> [UInt8] {
         let digest = state.core.history.inputDigest(in: state.core.history.branch(of: scope))
         return digest.qualifying(state.core.record.lineage.stepName(state.execution.name, nil))
@@ -176,7 +177,8 @@ struct RunContext: Sendable {
     }
 }
 
-/// The replay-safe values that the code of each branch reads from any thread, without an operation.
+/// The deterministic time and input digest of each branch. Workflow code reads them synchronously from any
+/// thread.
 struct BranchPositions: ~Copyable, Sendable {
     typealias Position = (time: UInt64, inputDigest: InputDigest)
 

@@ -9,7 +9,7 @@ import Logging
 struct RunExecution {
     struct State {
         fileprivate var task: Task<Void, Never>?
-        /// Identifies the run globally. It is set when the code starts.
+        /// The run's globally unique name, which is set when the workflow starts.
         fileprivate(set) var name: [UInt8] = []
         /// Counts the replays that were requested in this activation.
         fileprivate var replays = 0
@@ -38,7 +38,7 @@ struct RunExecution {
         if let input = run.state.input, host.formatVersion >= .v3 { run.state.core.digest(input: input) }
     }
 
-    /// Reads the history unless it is in memory. An actor whose run has ended wakes without it.
+    /// Loads the history if it is not in memory. Activation does not load the history of an ended run.
     func loadHistory() throws {
         if run.state.core.history.entryCount == 0 {
             run.state.core.history.restore(all: try host.storedHistory())
@@ -50,7 +50,7 @@ struct RunExecution {
         let hasCrashed = host.durability.wake == .interrupted && !status.hasEnded
         if status == .stalled && hasStalledHere || status == .paused { run.state.core.stay() }
         if !run.state.core.isClosed, !status.hasEnded { run.catchUp.beginIfLate() }
-        // The migrations get a record of their own, because each record has a size limit.
+        // Write pending migration changes separately, to stay within the record size limit.
         if !host.commit.isEmpty { host.record([]) }
         if hasCrashed {
             // The crash is counted durably before the code runs, because it may end the process again (W13).
@@ -111,7 +111,7 @@ struct RunExecution {
         host.arm()
     }
 
-    /// Closes the code, and executes it from its beginning when it has returned.
+    /// Closes the current execution, waits for its tasks to finish, and then replays the workflow.
     func replay() {
         close()
         guard !run.state.execution.isAbandoned else { return host.report(.needsReactivation) }
@@ -159,7 +159,8 @@ struct RunExecution {
         }
     }
 
-    /// - Parameter last: the operation that ends the run, if the code has not returned.
+    /// Completes the run with `output`. `last` is the operation that ends the run early, if the workflow has
+    /// not returned.
     func complete(with output: [UInt8], at last: WorkflowCore.Node? = nil) {
         do throws(Divergence) { try run.state.core.history.leaveRun() } catch {
             return stall(run.explain(error))
@@ -175,7 +176,7 @@ struct RunExecution {
         }
         let entry = last.map(run.leftovers.entry(at:))
         run.state.core.complete(with: output == Payload.null.bytes ? nil : output, at: run.now)
-        // A finished task keeps its stack for as long as it is referenced.
+        // Release the task, because a finished task keeps its stack while it is referenced.
         if last == nil { run.state.execution.task = nil }
         run.steps.releaseMemory()
         recordEnd(RunChange(operations: entry.map { [$0] } ?? []))
@@ -186,7 +187,7 @@ struct RunExecution {
         // This replay only registers compensations, and ends where the run failed.
         if run.state.core.unwinding != nil { return nil }
         do throws(Divergence) { try run.state.core.history.leaveRun() } catch { return error.description }
-        // The code may have wrapped the error that ends it at the end of the history.
+        // An error at the end of the history is expected: the code may have wrapped `RunClosed`.
         guard case .failure(let error) = result, !run.state.core.history.isAtEnd else { return nil }
         let failure = host.turns.failureRecord(of: error)
         return "the run would fail: \(failure.type): \(failure.message)"
@@ -265,7 +266,8 @@ struct RunExecution {
     }
 
     /// Stalls the run until compatible code is deployed (W7).
-    /// - Parameter isQuarantined: the run crashes processes (W13), so only a request wakes its actor.
+    /// - Parameter isQuarantined: Whether the run keeps crashing the process (W13). If so, only a request
+    ///   wakes its actor.
     func stall(_ reason: String, cause: (any Error)? = nil, isQuarantined: Bool = false) {
         host.replayCheck?.finish(reason)
         if host.isCodeUnchanged {
@@ -290,7 +292,7 @@ struct RunExecution {
         if isCancelled { tasks.forEach(host.cancel) }
     }
 
-    /// Makes operations throw, in a fixed order because the code can observe it.
+    /// Fails the pending operations. The order is fixed, because workflow code can observe it.
     func abort(_ waiting: RunCore.Waiting, cancelsEffects: Bool = true) {
         run.steps.abort(waiting.steps, cancelsEffects: cancelsEffects)
         run.permits.abort(waiting)
@@ -306,14 +308,16 @@ struct RunExecution {
 
     private static let callsAfterEndMax = 16
 
-    /// Counts a call of code that should have ended, and returns whether it is within the limit.
+    /// Counts an operation that was called after the execution closed. Returns false once the limit is
+    /// reached.
     func toleratesCallAfterEnd() -> Bool {
         guard run.state.execution.callsAfterEnd < Self.callsAfterEndMax else { return false }
         run.state.execution.callsAfterEnd += 1
         return true
     }
 
-    /// Whether to leave a call suspended, because the closed run catches every error and would retry forever.
+    /// Returns whether to leave the current call suspended forever. This stops a closed workflow that catches
+    /// every error from retrying endlessly.
     func abandonsCode() -> Bool {
         guard run.state.core.isClosed else { return false }
         run.state.execution.callsAfterEnd += 1
@@ -323,7 +327,7 @@ struct RunExecution {
         run.state.execution.isAbandoned = true
         host.report(.codeAbandoned(isFirstCall: excess == 1))
         guard run.state.execution.isReplayAwaited else { return true }
-        // The replay waits for this code, which never returns.
+        // The pending replay would wait forever for the abandoned code, so reload the actor instead.
         host.whenFree {
             if run.state.execution.isReplayAwaited, !isStopped { host.report(.needsReactivation) }
         }

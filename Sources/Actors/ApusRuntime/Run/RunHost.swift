@@ -64,7 +64,7 @@ enum RunEvent {
     /// An attempt trapped or blocked its thread.
     case threadLost(reason: String)
     case waitBegan
-    /// The catch-up can continue, which it does when the actor's timer fires.
+    /// The catch-up is ready to continue. The host responds by firing the actor's timer.
     case catchUpReady
     /// The commands that waited for the catch-up can be performed.
     case commandsReady

@@ -105,8 +105,8 @@ struct RunMessages {
         }.sorted { $0.ticket < $1.ticket }
     }
 
-    /// Gives queued messages to the code that waits for them.
-    /// - Parameter horizon: during a catch-up, the time up to which events are handled now.
+    /// Delivers queued messages to the waiting operations. During a catch-up, only messages available by
+    /// `horizon` are delivered.
     func offer(availableAt horizon: Timestamp? = nil) {
         let isDelayed = run.state.catchUp != nil && horizon == nil
         let waits = waits.filter { !isDelayed || $0.selector?.isStop == true }
@@ -215,7 +215,8 @@ struct RunMessages {
         }
     }
 
-    /// Visits the entry that records the completion of a message; nil if this execution has done so already.
+    /// Visits the history node for a message's completion. Returns nil if this execution has already visited
+    /// it.
     func completionPlace(_ node: Node, _ index: Int) -> (node: Node, recorded: HistoryOperation?)? {
         try? run.state.core.history.visit(.iteration(UInt64(index)), kind: .completion, in: node)
     }
@@ -250,7 +251,7 @@ struct RunMessages {
         offer()
     }
 
-    /// Discards the messages that the run holds or has put back, because it ends with an error.
+    /// Fails all uncompleted and requeued messages when the run ends with an error.
     func releaseAll(_ error: any Error) -> RunChange {
         // A command can end the run while its code is inside loops and branches.
         let held = run.forks.activeScopes.map { release($0, error, mayRedeliver: false) }

@@ -4,15 +4,16 @@ import ApusProtocol
 import ApusTracing
 import ApusWorkflowCore
 
-/// Decides which trace each operation of a run belongs to.
+/// Determines the trace that each workflow operation belongs to.
 ///
-/// The operations that follow a message in its scope continue the message's trace. All others continue the
-/// trace that created the actor. A replay takes the same messages again, so it needs no further records.
+/// Once a scope receives a message, its later operations continue that message's trace. All other operations
+/// continue the trace that created the actor. Nothing extra is stored, because a replay receives the same
+/// messages.
 struct RunTraces {
     struct State {
         /// The trace of the last traced message in each scope.
         fileprivate var byScope: [WorkflowCore.Node: TraceContext] = [:]
-        /// The size at which the entries of finished scopes are removed.
+        /// The size of `byScope` at which the entries of finished scopes are removed.
         fileprivate var pruneAt = 16
     }
 

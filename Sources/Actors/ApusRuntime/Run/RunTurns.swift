@@ -47,10 +47,11 @@ struct RunTurns {
         run.waits.afterRecord { call.resume(.success(.fresh(value.value))) }
     }
 
-    /// Why an error of a turn or a commit turn stalls the run; nil if the error is thrown to the run's code.
+    /// Returns the reason to stall the run after a turn fails, or nil if the error should be thrown to the
+    /// workflow.
     ///
-    /// Failing would drop queued messages and roll back finished work for a cause that new code or a repair
-    /// can remove.
+    /// A deployment or a repair can fix these errors, whereas failing the run would drop queued messages and
+    /// roll back completed work.
     static func stallReason(for error: any Error) -> String? {
         switch error {
         case let error as ActorError where error.isStateTooLarge: error.message

@@ -68,7 +68,7 @@ struct RunWaits {
         return wait
     }
 
-    /// Makes waits throw, because their code is closed.
+    /// Fails the given waits with `RunClosed`.
     func abort(_ tickets: [RunCore.Ticket]) {
         for ticket in tickets.sorted() { remove(ticket)?.call.lose() }
     }
@@ -125,12 +125,13 @@ struct RunWaits {
 
     // MARK: Sharing a commit
 
-    /// Lets the next few `next` and `turn` operations share the commit of a message that found the run
-    /// waiting. Without a limit, a loop of turns could outrun the disk.
+    /// Sets whether the next four `next` and `turn` operations may return before they are committed, so that
+    /// they share a commit with the message that woke the run. The limit keeps a loop of turns from outpacing
+    /// the disk.
     func setLead(_ hasLead: Bool) { run.state.waits.lead = hasLead ? 4 : 0 }
 
-    /// Resumes the code after a record without external effects. Steps, replies, events and messages wait for
-    /// the commit themselves (R17).
+    /// Calls `then` after the commit, or immediately if the run may proceed ahead of its commits. That is
+    /// safe because steps, replies, events and messages still wait for the commit (R17).
     func afterRecord(_ then: @escaping () -> Void) {
         // Branches resume in the order of their records, which decides a race (W42).
         guard run.state.waits.lead > 0, run.forks.isEmpty, run.host.isAwake else {

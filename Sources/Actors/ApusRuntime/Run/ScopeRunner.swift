@@ -65,7 +65,7 @@ struct ScopeRunner {
         run.host.record([entry], then: call.succeed)
     }
 
-    /// - Returns: false if the end of the iteration is already recorded.
+    /// Leaves an iteration's scope. Returns false if the end of the iteration is already recorded.
     private func leave(_ iteration: UInt64, at scope: Node, of loop: Node) throws -> Bool {
         try run.leave(scope)
         if case .loop(let current, _, let result) = run.state.core.history.recorded(at: loop),
@@ -74,7 +74,7 @@ struct ScopeRunner {
             return false
         }
         guard !run.state.core.history.isReplayOnly(scope) else { throw RunClosed() }
-        // An iteration with compensations may be replayed, from the state and the time that it began with.
+        // Save the iteration's initial state and time, which are needed to replay it for its compensations.
         if iteration > 0, run.state.core.history.lastRollback(under: loop) != nil,
             let start = run.state.core.history.startOfIteration(of: loop)
         {
@@ -157,8 +157,8 @@ struct ScopeRunner {
         return version
     }
 
-    /// Makes the keys and random numbers of the following operations depend on these bytes.
-    /// - Returns: the previous digest.
+    /// Mixes `bytes` into the idempotency keys and random numbers of subsequent operations.
+    /// - Returns: The previous digest.
     func digest(_ bytes: [UInt8], in scope: Node) throws -> InputDigest {
         try run.requireOpen(scope)
         guard run.host.formatVersion >= .v3 else {

@@ -65,8 +65,7 @@ final class StepExecution: OpenCall, @unchecked Sendable {
         if end() { continuation.resume(with: result) }
     }
 
-    /// Notes that the running attempt is over, and measures its effect.
-    /// - Parameter error: why the attempt is abandoned, for its span.
+    /// Ends the running attempt and reports its duration. `error`, if set, is recorded on the attempt's span.
     func endAttempt(error: String? = nil) {
         span.take()?.end(error: error)
         (task, isRunning) = (nil, false)
@@ -139,7 +138,7 @@ extension StepExecution: AttemptControl {
 }
 
 extension StepRequest {
-    /// Whether the step's compensation is due from its first attempt on.
+    /// Whether the step must be compensated even if it fails or is interrupted.
     var compensatesFailure: Bool { rollsBackFailure && rollback != nil }
 }
 

@@ -71,8 +71,9 @@ struct StepPermits {
         }
     }
 
-    /// Waits until a step could start at once, and keeps its claim for it.
-    /// - Parameter earlier: an operation before the step. If it is recorded, this wait has already ended.
+    /// Waits until the named step can start immediately, and reserves its claim.
+    /// - Parameter earlier: The name of an operation that precedes the step. If it is already recorded, the
+    ///   wait is skipped.
     func reserve(
         _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: WorkflowCore.Node,
         _ call: OpenOperation<Void>
@@ -114,12 +115,12 @@ struct StepPermits {
             if let limit { claims.confirm(known, limit) }
             return known.phase == .offered ? .granted(known) : .queued(known)
         }
-        // A claim without the step's limit has no slot: the limit is new, or has lost the request. It is
-        // removed last, so that no record leaves the step without a claim.
+        // Replace a claim that lacks the step's limit, because the limit was added or lost the request.
+        // Remove the old claim last, so that the step has a stored claim at all times.
         defer { if let known { claims.remove(known) } }
         guard limit != nil || !claims.capacity.hasRoom else { return .granted(nil) }
         guard run.host.formatVersion >= .v3 else {
-            // Older formats cannot store the queue, so the node's own limit does not apply yet.
+            // Older formats cannot store claims, so node capacity is not enforced.
             guard limit != nil else { return .granted(nil) }
             let error = ActorError.upgradePending("a step with a limit", needs: .v3)
             throw run.stall(error.stallReason, cause: error)
@@ -134,8 +135,9 @@ struct StepPermits {
             ?? .outboxFull
     }
 
-    /// If the backlog is full, asks a waiting claim of this run to call `resumeDeferred` when it leaves.
-    /// Only a claim with the same key qualifies, so that a blocked limit cannot delay the other branches.
+    /// Returns whether a step must wait behind another claim of this run because the backlog is full. That
+    /// claim triggers `resumeDeferred` when it leaves the backlog. It must have the same key, so that a
+    /// blocked limit cannot delay unrelated branches.
     private func followOwnClaim(for key: ExactString) -> Bool {
         guard run.host.claims?.capacity.isBacklogFull == true,
             let claim = ownClaims.first(where: {
@@ -187,8 +189,8 @@ struct StepPermits {
         run.host.claims?.capacity.attemptStarted()
     }
 
-    /// Frees everything that an attempt occupies. The next record stores that.
-    /// - Parameter pause: how long the service has asked its callers to wait.
+    /// Releases an attempt's node capacity and limit slot. The change is written with the next record.
+    /// - Parameter pause: The delay that the external service requested, for which the limit is paused.
     func release(_ step: StepExecution, pause: Duration? = nil) {
         guard step.occupiesNode else { return }
         step.occupiesNode = false

@@ -6,7 +6,7 @@ import ApusTracing
 import ApusWorkflowCore
 import Logging
 
-/// Runs the attempts of steps and compensations, as `RunCore` decides.
+/// Runs the attempts of steps and compensations. `RunCore` decides when they start and retry.
 struct StepRunner {
     struct State {
         /// The steps that have not ended.
@@ -174,12 +174,12 @@ struct StepRunner {
         schedule(step, by: run.host.executor.performNext)
     }
 
-    /// - Parameter post: runs a closure after the thread's current work.
+    /// Starts an attempt, using `post` to run its body after the current job.
     private func schedule(_ step: StepExecution, by post: (@escaping @Sendable () -> Void) -> Void) {
         let number = run.state.core.beginAttempt(step.ticket, at: run.now)
         (step.attempt, step.isRunning, step.hasHeartbeat, step.handoverDelay) = (number, true, false, .zero)
         run.host.report(.attemptStarted)
-        // The effect may block its thread, which must not hold up the callers on this stack.
+        // Post the body instead of calling it, because it may block the thread.
         post { step.runner.begin(step, number) }
         run.catchUp.continueIfReady()
     }
@@ -244,7 +244,7 @@ struct StepRunner {
 
     // MARK: Success
 
-    /// Called on the effect's thread.
+    /// Forwards an attempt's result from the thread that ran its body to the shard.
     private func effectReturned(
         _ step: StepExecution, _ number: UInt64, _ result: Result<RecordedValue, any Error>
     ) {
@@ -323,7 +323,7 @@ struct StepRunner {
         step.resume(.failure(run.stall(reason, cause: error)))
     }
 
-    /// - Returns: the step's final entry; nil if the code no longer waits for the step.
+    /// Ends a step and returns its final history entry, or nil if the step was already closed.
     private func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
         run.state.steps.open[step.ticket] = nil
         if step.hasOutput { emitter.end(step, state.keepsResult ? nil : .failed) }
@@ -389,7 +389,7 @@ struct StepRunner {
         run.host.report(.threadLost(reason: reason))
     }
 
-    /// Logs a step that keeps failing. The first two failures are not worth a message.
+    /// Logs a retry, starting with the third failed attempt.
     private func logRetry(of step: StepExecution) {
         guard let progress = run.state.core.steps[step.ticket], let last = progress.failures.last?.failure,
             progress.attempts >= 3
@@ -415,7 +415,8 @@ struct StepRunner {
         var failure = failure
         var state = StepState.failed(failure, timedOut: timedOut)
         if let result, step.request.rollback != nil {
-            // This entry cannot store the error's value, and a replay must throw the same error.
+            // Drop the error's value, which this entry cannot store, so that a replay throws an identical
+            // error.
             failure.value = nil
             state = .uncommitted(value: result.bytes, failure)
         }
@@ -448,8 +449,8 @@ struct StepRunner {
 
     // MARK: Interruption
 
-    /// Notes that the running steps are interrupted. The next record stores that.
-    /// - Parameter isFinal: the steps will not continue in a later execution.
+    /// Marks the running steps as interrupted in the next record. `isFinal` is true if they will not be
+    /// resumed.
     func interrupt(isFinal: Bool = false) {
         for step in running.sorted(by: { $0.ticket < $1.ticket }) {
             emitter.end(step, isFinal ? .cancelled : .interrupted)
@@ -459,7 +460,7 @@ struct StepRunner {
         run.host.addToCommit(operations)
     }
 
-    /// Makes steps throw, because their code is closed.
+    /// Fails the given steps with `RunClosed`.
     func abort(_ tickets: [RunCore.Ticket], cancelsEffects: Bool) {
         for ticket in tickets.sorted() {
             guard let step = run.state.steps.open.removeValue(forKey: ticket) else { continue }

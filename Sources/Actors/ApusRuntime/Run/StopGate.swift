@@ -1,17 +1,17 @@
 import ApusWorkflowCore
 
-/// Keeps the work of `Workflow.run(_:until:)` from starting anything after its stop message has arrived.
+/// Prevents the body of `Workflow.run(_:until:)` from starting new work after its stop message arrives.
 ///
-/// The work may start attempts, turns and calls only while the other branch is waiting for the stop. That
-/// excludes the time between taking the stop and ending the race, and the start of a replay, when it is not
-/// yet known whether a stop is queued. Recorded operations are replayed regardless.
+/// The body may start attempts, turns and calls only while the other branch is waiting for the stop message.
+/// It is therefore blocked once that message is received, and at the start of a replay until the queue has
+/// been checked. Recorded operations always replay.
 struct StopGate {
     typealias Node = WorkflowCore.Node
 
     struct State {
         /// The forks whose work is blocked.
         fileprivate var blocked: Set<Node> = []
-        /// The waits of the turns and calls in these forks.
+        /// The tickets of the turns and calls that wait for their fork to be unblocked.
         fileprivate var waiting: [RunCore.Ticket] = []
     }
 

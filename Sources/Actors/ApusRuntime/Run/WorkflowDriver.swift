@@ -4,7 +4,8 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// Moves each operation of one execution of a run to the shard's thread, and passes it to its component.
+/// Implements `RunDriver` for one execution of a run. It moves each workflow operation to the shard's thread
+/// and passes it to the responsible component.
 final class WorkflowDriver: RunDriver {
     typealias Node = WorkflowCore.Node
 
@@ -36,7 +37,7 @@ final class WorkflowDriver: RunDriver {
     func inputDigest(in branch: Node) -> InputDigest { run.state.positions.position(of: branch).inputDigest }
 
     func stall(_ reason: String, in scope: Node) {
-        // The code's next operation reaches the shard after this.
+        // No wait is needed, because the workflow's next operation reaches the shard after this job.
         run.host.onShard { [run] in if run.isOpen(scope) { run.stall(reason) } }
     }
 
@@ -120,7 +121,7 @@ final class WorkflowDriver: RunDriver {
     }
 
     @concurrent func failScope(_ scope: Node, _ error: any Error) async throws {
-        // The code was closed; it has not failed.
+        // `RunClosed` only ends the execution, so do not record it as a failure.
         if error is RunClosed { throw error }
         try await run.operation { try self.scopes.fail(scope, error, $0) }
     }

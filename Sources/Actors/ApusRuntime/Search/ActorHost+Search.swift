@@ -60,9 +60,9 @@ extension ActorHost: ActorSearching {
 }
 
 extension OwnedPartition {
-    /// The entries of actors whose runs differ from the stored ones.
+    /// Returns index entries for the actors whose in-memory run status differs from the stored status.
     ///
-    /// A run stores its status only when its wake time changes or it hibernates, so that steps stay cheap.
+    /// To keep steps cheap, a run stores its status only when its wake time changes or it hibernates.
     fileprivate func liveEntries(_ compiled: CompiledSearch) -> [IndexEntry] {
         let (kinds, onlyStatus) = (compiled.search.filter.kinds, compiled.search.needsOnlyCounts)
         var entries: [IndexEntry] = []
@@ -83,7 +83,8 @@ extension OwnedPartition {
         return entries + problems.compactMap { entry(ofUnreadable: $0, $1) }
     }
 
-    /// An actor whose data this program cannot read is parked only in memory.
+    /// Returns the index entry of an actor whose data cannot be read. Its parked status exists only in
+    /// memory.
     private func entry(ofUnreadable actor: ActorID, _ parking: Parking) -> IndexEntry? {
         guard let stored = try? shard.store.actor(actor, in: id), let run = try? stored.runRecord(),
             var entry = IndexEntry(stored, attributes: try? shard.store.attributeItem(of: actor, in: id))

@@ -15,19 +15,20 @@ struct AttributeBackfill {
     /// The attributes of one stored state.
     private struct Derived: Sendable {
         var actor: StoredActor
-        /// nil if the kind no longer has attributes.
+        /// The encoded `AttributeRecord`, or nil if the kind no longer declares attributes.
         var record: [UInt8]?
         var hasTrapped: Bool = false
     }
 
     private static let actorsPerBatch = 256
     private static let bytesPerBatch = 1 << 20
-    /// Each trap costs a thread, so the backfill of a kind stops after this many. The actors are marked, so
-    /// the next process continues behind them.
+    /// The number of traps after which a kind's backfill stops, because each trap leaks a thread. Actors that
+    /// trapped are marked, so that the next process can skip them.
     private static let trapsMax: Int = 500
-    /// A hang counts as this many traps, because its thread also uses a processor.
+    /// The number of traps that one hang counts as, because a hung thread also consumes CPU time.
     private static let hangWeight: Int = 200
-    /// Marked actors are tried again, in case the code was corrected, until this many have trapped again.
+    /// The number of repeated traps after which marked actors are skipped. Until then they are retried, in
+    /// case the code was fixed.
     private static let repeatedTrapsMax: Int = 3
 
     private let shards: [Shard]
@@ -36,8 +37,8 @@ struct AttributeBackfill {
     private var store: any HostStore { shards[0].store }
     private var logger: Logger { shards[0].logger }
 
-    /// Backfills the partitions that are yielded to the result, until it is finished.
-    /// - Returns: nil if no kind has attributes.
+    /// Starts the backfill task. Yield a partition to the returned continuation to backfill it.
+    /// - Returns: nil if no backfill is needed.
     static func start(on shards: [Shard]) -> AsyncStream<PartitionID>.Continuation? {
         guard shards[0].kinds.values.contains(where: { !$0.attributeSchema.isEmpty }),
             shards[0].settings.replayCheck == nil, shards[0].settings.steppedSeed == nil
@@ -129,8 +130,8 @@ struct AttributeBackfill {
         }
     }
 
-    /// Derives the attributes of one batch of actors.
-    /// - Returns: the attributes and the number of actors handled. The batch ends with a trap or a hang.
+    /// Derives the attributes of one batch of actors, stopping early if user code traps or hangs.
+    /// - Returns: The attributes, and the number of actors processed.
     private func derive(
         _ actors: ArraySlice<ActorID>, of kind: any ActorKindDefinition, in partition: PartitionID
     ) throws -> (derived: [Derived], count: Int) {
@@ -178,7 +179,7 @@ struct AttributeBackfill {
     private static func write(_ derived: Derived, to owned: OwnedPartition) {
         let id = derived.actor.id
         if let actor = owned.actors[id] {
-            // An actor that leaves memory may have been loaded before the format version was raised.
+            // Do not skip loaded actors: they lack attributes if they were loaded before the format upgrade.
             return actor.afterTurnOrUnload {
                 guard actor.lifecycle.isActive else { return write(derived, to: owned) }
                 guard !actor.isParked, !derived.hasTrapped else { return }

@@ -5,7 +5,7 @@ import ApusStorage
 /// The conditions of a filter on one attribute of one kind, with their values in the attribute's type.
 struct AttributeTest {
     private enum Rule {
-        /// With `orNone`, an actor without a value matches too.
+        /// Matches any of the values. If `orNone` is true, it also matches an actor that has no value.
         case anyOf([AttributeValue], orNone: Bool)
         case within(IndexRange)
     }
@@ -82,7 +82,7 @@ struct AttributeTest {
 }
 
 extension AttributeSchema.Attribute {
-    /// Whether no other value of the attribute is indexed as this one.
+    /// Returns whether `value` is indexed exactly, without truncation or clamping.
     func isExact(_ value: AttributeValue) -> Bool {
         switch value.content {
         case .string(let text): text.utf8.count <= AttributeValue.exactBytesMax
@@ -91,7 +91,8 @@ extension AttributeSchema.Attribute {
         }
     }
 
-    /// The terms of all values. Until a backfill ends, the index may also have values of an earlier type.
+    /// Returns the index range of this attribute's values. It excludes values of a former type, which remain
+    /// in the index until the backfill finishes.
     func range(of kind: String) -> IndexRange {
         let tag = (type == .uuid ? .string : type).rawValue
         return IndexRange.attribute(name, of: kind).clipped(from: [tag], to: [tag + 1])

@@ -9,7 +9,8 @@ struct CompiledSearch {
     /// The filter of each kind; nil if no actor of the kind can match.
     private var filters: [String: KindFilter?] = [:]
 
-    /// - Throws: if the search names an attribute that none of its kinds has, or a value of the wrong type.
+    /// Compiles a search. Throws if it uses an attribute that no selected kind declares, or a value of the
+    /// wrong type.
     init(_ search: ActorSearch, _ schemas: [String: AttributeSchema]) throws(ActorError) {
         self.search = search
         let selected = schemas.filter { search.filter.kinds.isEmpty || search.filter.kinds.contains($0.key) }
@@ -72,7 +73,7 @@ extension ActorSearch {
             && groupings?.allSatisfy { $0 == .kind || $0 == .status } == true
     }
 
-    /// Whether the result depends on what runs are doing.
+    /// Whether the result depends on the status, current step or error of runs.
     var usesRuns: Bool {
         var others = ActorFilter(fields: filter.fields)
         (others.kinds, others.keyPrefix, others.attributes) = (

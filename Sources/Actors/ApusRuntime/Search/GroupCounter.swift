@@ -6,7 +6,7 @@ import ApusWorkflowCore
 /// Counts the matches of a search by their groups.
 struct GroupCounter {
     private let groupings: [ActorGrouping]
-    /// Groups of problems also report their oldest run.
+    /// Whether each group reports its oldest run as an example, which it does when grouping by step or error.
     private let keepsExamples: Bool
     private(set) var count = 0
     private(set) var groups: [[AttributeValue?]: SearchResult.Group] = [:]
@@ -16,7 +16,7 @@ struct GroupCounter {
         keepsExamples = groupings.contains { [.step, .errorType, .error].contains($0) }
     }
 
-    /// Adds actors of which only the kind and the status are known.
+    /// Counts `number` actors that have the given kind and status.
     mutating func add(_ number: Int, status: String, of kind: String) {
         count += number
         guard !groupings.isEmpty else { return }
@@ -24,7 +24,7 @@ struct GroupCounter {
         groups[values, default: SearchResult.Group()].count += number
     }
 
-    /// - Throws: if there are too many groups.
+    /// Counts an actor in each group that it belongs to. Throws if there are too many groups.
     mutating func add(_ entry: IndexEntry) throws(ActorError) {
         count += 1
         guard !groupings.isEmpty else { return }

@@ -3,10 +3,10 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 
-/// Performs a search in the indexes of partitions, one partition after the other.
+/// Runs a search against the index of each partition in turn.
 ///
-/// The index only proposes candidates. `KindFilter` decides on each candidate's entry, so the choice of
-/// ranges affects the cost and never the result.
+/// The index only supplies candidates, and `KindFilter` tests each one. The choice of index ranges therefore
+/// affects performance, but never the result.
 struct IndexSearch {
     /// The number of entries read in one batch, during which the partition's state store is locked.
     private static let entriesPerRead = 32
@@ -27,7 +27,7 @@ struct IndexSearch {
         counter = compiled.search.groupings.map(GroupCounter.init)
     }
 
-    /// - Parameter live: entries from memory, which replace those of the index.
+    /// Searches one partition. The in-memory entries in `live` take precedence over the indexed entries.
     mutating func search(_ index: any PartitionIndex, live: [IndexEntry]) throws {
         if compiled.search.needsOnlyCounts { return try count(index, live: live) }
         let counts = try index.counts(with: []).counts
@@ -56,7 +56,8 @@ struct IndexSearch {
         }
     }
 
-    /// The statuses to search. A run may enter any of the unfinished ones while its partition is read.
+    /// Returns the statuses to search. If any run is active, all active statuses are included, because the
+    /// run may change status during the search.
     private func statuses(_ present: some Collection<String>) -> [String] {
         let isChanging = present.contains(where: ActorFilter.going.contains)
         return Set(isChanging ? ActorFilter.going + present : Array(present)).sorted()

@@ -20,7 +20,7 @@ struct KindFilter {
     private let error: [UInt8]?
     private let text: FreeText?
 
-    /// - Returns: nil if the filter uses an attribute that the kind lacks, so that no actor matches.
+    /// Compiles the filter. Returns nil if it uses an attribute that the kind does not declare.
     init?(_ search: ActorSearch, kind: String, _ schema: AttributeSchema) throws(ActorError) {
         let (filter, now) = (search.filter, search.now)
         (self.kind, self.schema, self.filter, keyPatterns) = (kind, schema, filter, search.keyPatterns)
@@ -37,7 +37,7 @@ struct KindFilter {
         }
         (self.tests, needed) = (tests, search.attributeNames.filter { schema[$0] != nil })
         func ago(_ seconds: UInt64) -> UInt64 { now - min(now / 1_000_000, seconds) * 1_000_000 }
-        // An age of zero also matches on a node whose clock is ahead.
+        // Treat a minimum age of zero as unbounded, so that clock skew cannot exclude recent runs.
         since = (
             filter.newerSeconds.map { ago($0) + 1 } ?? 0,
             filter.olderSeconds.flatMap { $0 > 0 ? ago($0) + 1 : nil } ?? .max
@@ -86,9 +86,9 @@ struct KindFilter {
 
     // MARK: Ranges
 
-    /// Alternative selections of the index, each of which contains all matches. The first one is probably
-    /// the smallest. The list is empty if the filter restricts only keys.
-    /// - Parameter statuses: those that the kind's actors have in the partition.
+    /// Returns alternative sets of index ranges, each of which contains all matches. The first is likely to
+    /// be the smallest. The result is empty if the filter restricts only keys.
+    /// - Parameter statuses: The statuses that occur among the kind's actors in the partition.
     func selections(statuses: [String]) -> [[IndexRange]] {
         var byKey = tests.compactMap(\.equalRanges)
         if let parent = filter.parent { byKey.append([.parent(parent, of: kind)]) }
@@ -188,7 +188,8 @@ extension IndexRange {
 extension ActorKey {
     fileprivate func hasPrefix(_ prefix: [UInt8]) -> Bool {
         let bytes = KeyCoding.encode(self)
-        // The prefix `a/` needs a second part. After a zero byte, 0xFF marks a zero within a part instead.
+        // Reject a match at the end of the key (`a/` needs a second part) or inside an escaped zero (0x00
+        // 0xFF).
         return bytes.starts(with: prefix) && (bytes.dropFirst(prefix.count).first ?? 0xFF) != 0xFF
     }
 }

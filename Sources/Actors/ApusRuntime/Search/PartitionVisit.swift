@@ -15,8 +15,9 @@ enum PartitionVisit {
         deinit { stream.finish() }
     }
 
-    /// - Returns: the results of `body`, which are committed by then.
-    /// - Throws: `.moved` if this node does not own a partition until the end.
+    /// Runs `body` for each partition, and returns the results once the partitions' records are committed and
+    /// applied.
+    /// - Throws: `.moved` if this node loses a partition or the wait times out.
     static func run<Value: Sendable>(
         in partitions: [PartitionID], of shards: [Shard],
         _ body: @escaping @Sendable (OwnedPartition) -> Value

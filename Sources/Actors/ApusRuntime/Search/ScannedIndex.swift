@@ -68,7 +68,7 @@ struct ScannedIndex: PartitionIndex {
 }
 
 extension HostStore {
-    /// The default implementation, for in-memory stores.
+    /// Builds an index by scanning the partition, which is adequate for in-memory stores.
     package func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex {
         try ScannedIndex(self, partition)
     }

@@ -9,7 +9,8 @@ actor SearchGate {
     private var running = 0
     private var waiting = Deque<CheckedContinuation<Void, Never>>()
 
-    /// - Throws: `.overloaded` if too many searches wait already.
+    /// Runs `body` on a new thread when a slot is free. Throws `.overloaded` if too many searches are
+    /// waiting.
     func run<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value) async throws -> Value {
         if running < Self.runningMax {
             running += 1

@@ -49,7 +49,7 @@ enum DescribedActor {
         var document: ActorDocument
         switch self {
         case .live(let actor):
-            // A client that has seen the run waiting must find it at the same place after a crash.
+            // Record pending progress first, so that a crash cannot revert a status that a client has seen.
             actor.recordProgress()
             document = ActorDocument(actor)
         case .stored(let actor, let partition):
@@ -82,13 +82,13 @@ enum DescribedActor {
         }
     }
 
-    /// - Parameter isPrevious: whether to return the history of the previous run instead.
+    /// Returns the history of the current run, or of the previous run if `isPrevious` is true.
     func history(isPrevious: Bool = false) throws -> HistoryDocument {
         inMemory?.recordProgress()
         let run = try run()
         let current = run?.lineage ?? RunLineage()
         var loaded = isPrevious ? inMemory?.run.previousEntries : inMemory?.run.history.entries
-        // An actor whose run has ended wakes without its history.
+        // Activation does not load the history of an ended run, so read it from storage.
         if !isPrevious, run?.status.hasEnded == true, loaded?.isEmpty == true { loaded = nil }
         let entries = try loaded ?? store.history(of: id, in: partition.id, current, isPrevious: isPrevious)
         let lineage = isPrevious ? current.ofPrevious : current

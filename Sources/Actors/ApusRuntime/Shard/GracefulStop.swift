@@ -9,10 +9,10 @@ final class GracefulStop {
     private var working = WorkingActors()
     private var onStepsEnded: (@Sendable () -> Void)?
 
-    /// - Parameter done: called once, when no user code is running or when `stopWaitingForSteps` is called.
+    /// Blocks new steps. `done` is called once, when running steps finish or `stopWaitingForSteps` is called.
     func endSteps(_ done: @escaping @Sendable () -> Void) { (holdsSteps, onStepsEnded) = (true, done) }
 
-    /// Called at the end of each round.
+    /// Checks whether all running steps have finished. Called at the end of each round.
     func advance(_ live: LiveActors) {
         if onStepsEnded != nil, working.haveFinished(among: { live.values }) { stopWaitingForSteps() }
     }
@@ -22,7 +22,7 @@ final class GracefulStop {
 
     func stopWaitingForSteps() { exchange(&onStepsEnded, with: nil)?() }
 
-    /// Stores the state of every run, so that the next start counts no crash.
+    /// Records the status of every run, so that the next start does not treat the stop as a crash.
     func settleActors(of shard: Shard) {
         isStopping = true
         for actor in shard.live.values.sorted(by: { $0.address < $1.address }) where actor.lifecycle.isActive

@@ -80,7 +80,7 @@ enum Thread {
         }
     }
 
-    /// - Parameter stackBytes: the stack size; nil for the default.
+    /// Runs `body` on a new thread. If `stackBytes` is nil, the default stack size is used.
     static func start(name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
         let context = Unmanaged.passRetained(Start(name: name, body: body))
         #if os(Linux)
@@ -97,7 +97,7 @@ enum Thread {
             attributes.deallocate()
         }
         #if canImport(Darwin)
-        // The default is 512 KiB there, and 8 MiB on Linux.
+        // Match the 8 MiB stack of Linux. The default on Darwin is only 512 KiB.
         pthread_attr_setstacksize(attributes, 8 << 20)
         #endif
         if let stackBytes { pthread_attr_setstacksize(attributes, stackBytes) }

@@ -138,7 +138,7 @@ extension Shard {
                 return replyToRead(request, with: .success(.output(violation.document)))
             }
         } catch let error as ActorError where error.is(.actorNotFound) {
-            // The tombstone may have the response to an earlier copy of the request.
+            // Continue, because the tombstone may hold the response to an earlier attempt of this request.
         }
         try perform(request, partition)
     }
@@ -188,7 +188,7 @@ extension Shard {
         _ request: ShardRequest, _ partition: OwnedPartition, _ read: (DescribedActor) throws -> any Encodable
     ) throws {
         let actor = try lookUp(request.request.target, in: partition)
-        // Read now and sent after the commit, because a crash may undo later changes (A12).
+        // Reply only after the commit, because a crash could revert the data that is read here (A12).
         let position: LogPosition? = if case .stored = actor { .zero } else { nil }
         replyToRead(request, with: .success(.document(Payload(encoding: try read(actor)))), at: position)
     }
@@ -234,7 +234,7 @@ extension Shard {
 }
 
 extension RunRecord {
-    /// The response to a request that waits for this run, which has ended.
+    /// Returns the response for a request that awaited this run. The run must have ended.
     func outcome(of address: ActorAddress) -> Result<ActorReply, ActorError> {
         if status == .completed { return .success(.output(output.map { Payload($0) } ?? .null)) }
         if status == .destroyed { return .failure(.destroyed(address)) }

@@ -63,7 +63,7 @@ extension Shard {
 }
 
 extension Steering.Command {
-    /// Whether the command, or the one that it previews, ends running steps without their outcome.
+    /// Whether the command interrupts running steps, or previews a command that would.
     fileprivate var abandonsSteps: Bool {
         switch self {
         case .cancel, .rewind, .restart: true

@@ -127,7 +127,7 @@ final class Shard: @unchecked Sendable {
         return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
     }
 
-    /// Call this after scheduling an overdue timer, because a manual clock gives the thread no deadline.
+    /// Wakes the shard after an overdue timer is scheduled, which a manual clock would not do.
     func checkTimersSoon() { if !time.clock.isReal { executor.nudge() } }
 
     /// Collects at most 64 timers per round, so that mass wakes do not starve requests.
@@ -197,8 +197,8 @@ final class Shard: @unchecked Sendable {
         partition.hold(release)
     }
 
-    /// Calls `then` when everything appended to the served partitions so far is committed; with false if an
-    /// epoch ended first.
+    /// Calls `then` with true once all records appended so far are committed, or with false if an epoch ends
+    /// first.
     func whenAllCommitted(_ then: @escaping @Sendable (Bool) -> Void) {
         let open = partitions.values.filter { $0.isTakenOver && !$0.isCommitted }
         guard !open.isEmpty else { return then(true) }

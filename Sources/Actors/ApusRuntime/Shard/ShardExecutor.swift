@@ -66,9 +66,9 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     private(set) var name = ""
     private(set) var reports: WatchdogHooks?
     private var steppedTraps: SteppedTraps?
-    /// Accessed only by the `ShardWatchdog` thread.
+    /// The watchdog's last observation of this executor. Only the `ShardWatchdog` thread accesses it.
     var watched = WatchedShard()
-    /// Traps of the process that happened before the shard existed.
+    /// The process-wide trap count when the executor was created.
     let trapsBefore = apus_guests_trap_count()
     /// When the shard became blocked, in microseconds of the monotonic clock; 0 if it is not blocked.
     let blockedSince = Atomic<UInt64>(0)
@@ -276,7 +276,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         driver.store(UInt(bitPattern: thread), ordering: .relaxed)
     }
 
-    /// - Returns: whether ownership has passed to the claiming thread.
+    /// Passes ownership to the claiming thread. Returns false if that thread's code has been abandoned.
     private func grant(_ claim: OwnershipClaim) -> Bool {
         let detached = losses.withLock { losses in
             losses[claim.visit].flatMap { $0.wasAbandoned ? nil : losses.removeValue(forKey: claim.visit) }
@@ -305,7 +305,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         }
     }
 
-    /// - Returns: false if the executor was stopped.
+    /// Blocks until this thread owns the executor. Returns false if the executor is stopped first.
     private func waitForOwnership(_ spare: SpareThread) -> Bool {
         if spare.hasOwnership.exchange(false, ordering: .acquiring) { return true }
         spares.withLock { $0.append(spare) }
@@ -316,7 +316,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         return false
     }
 
-    /// - Returns: false if the executor was stopped; true if the thread has lost ownership.
+    /// Runs rounds until the thread loses ownership (returns true) or the executor is stopped (returns
+    /// false).
     private func loop() -> Bool {
         while true {
             switch round() {
@@ -374,7 +375,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         return close()
     }
 
-    /// - Returns: whether the thread still owns the executor.
+    /// Runs one work item, and returns whether the thread still owns the executor.
     private func run(_ work: Work) -> Bool {
         done.store(done.load(ordering: .relaxed) &+ 1, ordering: .relaxed)
         switch work {

@@ -15,7 +15,8 @@ struct StateUpdater {
     let shards: [Shard]
     let kinds: [any ActorKindDefinition]
 
-    /// Updates the partitions that are yielded to the result; nil if no kind needs it.
+    /// Starts the update task, or returns nil if no kind needs it. Yield a partition to the returned
+    /// continuation to update its actors.
     static func start(on shards: [Shard]) -> AsyncStream<PartitionID>.Continuation? {
         let kinds = shards[0].kinds.values.filter { $0.stateCoding.type.updatesInBackground }
         let settings = shards[0].settings
@@ -62,7 +63,7 @@ struct StateUpdater {
             let outdated = page.filter { Self.mayWake($0) && kind.stateCoding.isOutdated($0.state ?? []) }
                 .map(\.id)
             guard !outdated.isEmpty else { continue }
-            // One job for each actor, because its code may trap.
+            // Wake each actor in a separate job, because its code may trap.
             for id in outdated {
                 shard.executor.post {
                     if let owned = shard.partitions[partition], owned.isServing { owned.actors.wake(id) }
@@ -86,7 +87,8 @@ struct StateUpdater {
         )
     }
 
-    /// A stalled run without a wake time has crashed the process, and must not be woken.
+    /// Returns false for destroyed and parked actors, and for runs that crashed the process (stalled, with no
+    /// wake time).
     private static func mayWake(_ actor: StoredActor) -> Bool {
         let run = try? actor.runRecord()
         return !actor.isTombstone && run?.parking == nil && (run?.status != .stalled || actor.wakeAt != nil)

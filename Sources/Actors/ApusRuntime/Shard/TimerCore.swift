@@ -19,8 +19,7 @@ struct TimerCore<Key: Hashable & Sendable>: Sendable {
     /// The number of keys that have a deadline.
     var count: Int { tickets.count }
 
-    /// Sets the deadline of a key, in place of an earlier one.
-    /// - Parameter due: in the caller's unit, such as microseconds since 1970.
+    /// Sets or replaces the deadline of a key. The caller chooses the unit of `due`.
     mutating func schedule(_ key: Key, at due: UInt64) {
         nextTicket += 1
         tickets[key] = nextTicket
@@ -51,7 +50,7 @@ struct TimerCore<Key: Hashable & Sendable>: Sendable {
         while let first = heap.min, tickets[first.key] != first.ticket { heap.removeMin() }
     }
 
-    /// Cancelled and replaced deadlines are removed lazily. Rebuilds the heap when they are the majority.
+    /// Rebuilds the heap when most of its items are cancelled or replaced deadlines.
     mutating func compactIfStale() {
         guard heap.count > 64, heap.count > 2 * tickets.count else { return }
         heap = Heap(heap.unordered.filter { tickets[$0.key] == $0.ticket })

@@ -29,7 +29,7 @@ final class ActorDirectory {
     var stalled: Set<ActorID> = []
     /// Actors whose stored state or database the code of this process cannot read.
     var unreadable: [ActorID: Parking] = [:]
-    /// Actors with a schedule or a message that the code of this process cannot receive.
+    /// The actors that have a schedule or a message that the deployed code cannot handle.
     var undeliverable: [ActorID: Parking] = [:]
 
     /// The status that this process reports for an actor instead of the stored status.
@@ -110,12 +110,14 @@ final class ActorDirectory {
         }
     }
 
-    /// - Parameter hold: loads the actor without its code, for one management command.
+    /// Loads a stored actor. If `hold` is set, the actor is loaded without its code, for one management
+    /// command.
     func activate(_ stored: StoredActor, holding hold: Parking? = nil) throws -> LiveActor {
         let actor = try LiveActor(
             restoring: stored, kind: try shard.kind(stored.address), shard: shard, in: partition,
             holding: hold)
-        // Requests that arrive while its code decodes the state must wait for this activation.
+        // Occupy the slot first, so that requests that arrive while the state is decoded wait for this
+        // activation.
         occupySlot(with: actor)
         register(actor)
         do { try actor.activation.load(stored) } catch {

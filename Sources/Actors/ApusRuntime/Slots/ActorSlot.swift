@@ -8,7 +8,8 @@ final class ActorSlot: OpenEntry {
     let address: ActorAddress
     let queue = WaitQueue()
     var lifecycle: Lifecycle
-    /// The actor refers to its slot too. `ActorDirectory` breaks the cycle when the activation ends.
+    /// The actor in this slot. It retains the slot, and `ActorDirectory` breaks the cycle when the activation
+    /// ends.
     var actor: LiveActor?
     /// The slot's index in `LiveActors`.
     var place: Int?

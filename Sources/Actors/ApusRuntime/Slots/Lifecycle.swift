@@ -83,7 +83,7 @@ enum Lifecycle: Equatable {
         }
     }
 
-    /// - Returns: false unless the actor was `leaving`.
+    /// Moves from `leaving` to `unloading`. Returns false in any other stage.
     mutating func beginUnloading() -> Bool {
         guard case .leaving(let code, let departure) = self else { return false }
         self = .unloading(code, departure)

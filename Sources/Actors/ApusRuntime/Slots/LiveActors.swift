@@ -46,7 +46,7 @@ final class LiveActors {
     }
 }
 
-/// Detects when no actor of a group runs anything that a stop or a handover would interrupt.
+/// Tracks which actors have running work that a stop or a handover would interrupt.
 struct WorkingActors {
     private var working: [ActorSlot] = []
 

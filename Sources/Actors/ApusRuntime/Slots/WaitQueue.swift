@@ -22,7 +22,7 @@ final class WaitQueue {
     struct Sender {
         var request: ShardRequest
         var message: UInt64
-        /// Microseconds since 1970; nil for no limit.
+        /// When the sender stops waiting, in microseconds since 1970, or nil to wait indefinitely.
         var timeout: UInt64?
     }
 
@@ -32,7 +32,7 @@ final class WaitQueue {
     private var ready = Deque<Entry>()
     /// Whether the dispatcher is taking entries. New requests must then queue behind them.
     private(set) var isDraining = false
-    /// Nil until the first sender waits.
+    /// The senders that await replies, allocated on first use.
     private var senders: WaitingSenders?
     private(set) var runWaiters: [ShardRequest] = []
     /// A lower bound on the deadlines of the queued requests, which lets `expire` return early.
@@ -55,14 +55,14 @@ final class WaitQueue {
         blocked.append(request)
     }
 
-    /// - Returns: whether the caller must start to drain the queue.
+    /// Adds an entry at the back. Returns whether the caller must start draining the queue.
     func append(_ entry: Entry) -> Bool {
         if case .request(let request) = entry { noteDeadline(of: request) }
         ready.append(entry)
         return !exchange(&isDraining, with: true)
     }
 
-    /// - Returns: whether the caller must start to drain the queue.
+    /// Adds a request at the front. Returns whether the caller must start draining the queue.
     func prepend(_ request: ShardRequest) -> Bool {
         noteDeadline(of: request)
         ready.prepend(.request(request))
@@ -99,9 +99,10 @@ final class WaitQueue {
     func takeSenders(of message: UInt64) -> [Sender] { senders?.take(of: message) ?? [] }
     func takeSenders(timedOutAt time: UInt64) -> [Sender] { senders?.take(timedOutAt: time) ?? [] }
 
+    /// Fails all waiting senders with `error`.
     /// - Parameters:
-    ///   - isPending: whether a message can still be processed, which its sender must know.
-    ///   - takesOver: returns true if it will answer the request instead.
+    ///   - isPending: Returns whether a message may still be processed. If so, the error reports that.
+    ///   - takesOver: Returns true if it takes responsibility for replying to the request.
     func failSenders(
         _ error: ActorError, isPending: (UInt64) -> Bool = { _ in false },
         unless takesOver: (ShardRequest) -> Bool = { _ in false }

@@ -1,11 +1,11 @@
-/// The senders that wait for replies from one actor, indexed by request, message and timeout.
+/// The senders that await replies from one actor, indexed by request, message and timeout.
 ///
-/// An actor can have 10,000 of them, so no operation on one sender visits the others.
+/// The indexes avoid linear scans, because an actor can have 10,000 waiting senders.
 final class WaitingSenders {
     typealias Sender = WaitQueue.Sender
 
     private var senders = OrderedTable<ObjectIdentifier, Sender>()
-    /// A message has several senders if its request was repeated.
+    /// The senders waiting for each message. A retried request adds another sender for the same message.
     private var byMessage: [UInt64: [ObjectIdentifier]] = [:]
     private var timeouts = TimerCore<ObjectIdentifier>()
 

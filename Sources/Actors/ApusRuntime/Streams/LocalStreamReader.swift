@@ -8,7 +8,7 @@ final class LocalStreamReader {
     /// The buffered reply parts. The channel's credit bounds their number.
     private var parts: AsyncThrowingStream<ReplyPart, any Error>.Iterator
 
-    /// - Parameter submit: sends the request to the actor's owner.
+    /// Starts reading. `submit` must send the request to the node that owns the actor.
     init(
         _ wanted: StreamRequest, of address: ActorAddress,
         submit: (ActorRequest, @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) -> Void

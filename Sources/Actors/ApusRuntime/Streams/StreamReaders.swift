@@ -16,7 +16,7 @@ final class StreamReaders {
         let request: ShardRequest
         let output: any ReplyStream
         var wanted = StreamRequest(name: "")
-        /// Nil while the stream does not exist.
+        /// The reader's position, or nil while the stream does not exist.
         var cursor: StreamCursor?
 
         init(_ request: ShardRequest, _ output: any ReplyStream) {
@@ -29,7 +29,7 @@ final class StreamReaders {
             request.yield(.value(entry.json, position: entry.offset.description))
         }
 
-        /// - Returns: whether the final event was delivered.
+        /// Delivers the available events, and returns whether the final event was among them.
         func advance(in log: StreamLog, _ fetch: StreamLog.Fetch) throws -> Bool {
             guard var moved = cursor else { return false }
             defer { cursor = moved }
@@ -125,7 +125,7 @@ final class StreamReaders {
         }
     }
 
-    /// - Returns: whether the reader is finished.
+    /// Sends the reader its available events, and returns whether the reader has finished.
     private func advance(_ reader: Reader, in source: Source) throws -> Bool {
         let wanted = reader.wanted
         guard let log = try source.stream(wanted.name) else {

@@ -23,7 +23,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         let own =
             work ?? action.identity?.encoded
             ?? TurnOperation.itemID(action.number) + TurnOperation.itemID(action.deadline.rawValue)
-        // After a restore, the repeated work may create this actor with another identifier.
+        // Omit the actor ID for stored calls and firings, because it can change when a restore repeats them.
         let id = work == nil ? actor.id : .partition
         let run = LiveActor.runName(actor.shard.store.identity, actor.address, id)
         idempotencyKey = StableNames.idempotencyKey(run: run + own, path: HistoryPath([.name(action.name)]))

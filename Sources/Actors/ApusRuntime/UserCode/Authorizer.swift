@@ -2,14 +2,14 @@ import Apus
 import ApusProtocol
 import Logging
 
-/// Runs the `authorize` of one kind. A trap or an endless loop in it rejects only the current request.
+/// Runs a kind's `authorize` hook. A trap or an infinite loop in the hook rejects only the current request.
 package struct Authorizer: Sendable {
     private let rule: AuthorizeRule
     private let rejection: ActorError
     private let runner: HookRunner
 
-    /// - Parameter timeout: the limit for an asynchronous decision.
-    /// - Returns: nil for a kind without `authorize`.
+    /// Creates an authorizer, or returns nil if the kind has no `authorize` hook. `timeout` limits
+    /// asynchronous hooks.
     package init?(_ kind: any ActorKindDefinition, logger: Logger, timeout: Duration = .seconds(5)) {
         guard let rule = kind.authorize else { return nil }
         self.rule = rule
@@ -20,7 +20,8 @@ package struct Authorizer: Sendable {
         runner = HookRunner(name: name, failure: failure, logger: logger, timeout: timeout)
     }
 
-    /// - Parameter reply: called once, on any thread, with the rejection or nil.
+    /// Authorizes a request. `reply` is called once, on any thread, with an error or with nil if the request
+    /// is allowed.
     package func ask(
         _ caller: Caller, _ request: AccessRequest, _ reply: @escaping @Sendable (ActorError?) -> Void
     ) {

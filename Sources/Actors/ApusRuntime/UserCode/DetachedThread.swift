@@ -5,7 +5,7 @@ import Synchronization
 struct DetachedThread: @unchecked Sendable {
     // `@unchecked Sendable`: the thread descriptor is never freed, and is only read.
     let thread: UnsafeMutablePointer<apus_guest_thread>
-    /// A strong reference, because the thread that entered the code may never return.
+    /// The code that the thread is running. It is retained here because the thread may never return.
     let userCode: any UserCode
     let isTurn: Bool
     /// When the thread was detached, in microseconds of the monotonic clock.

@@ -9,7 +9,7 @@ final class GuardedCall<Value: Sendable>: Sendable {
     private let thread = Atomic<UInt>(0)
     private let end = Parker()
 
-    /// - Returns: nil if `body` traps or exceeds `limit`.
+    /// Runs `body` and waits for its result. Returns nil if it traps or exceeds `limit`.
     static func run(within limit: Duration, _ body: @escaping @Sendable () -> Value) -> Value? {
         let call = GuardedCall()
         Thread.start(name: "apus-guarded") { call.perform(body) }

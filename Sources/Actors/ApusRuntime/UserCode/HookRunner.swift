@@ -4,11 +4,11 @@ import DequeModule
 import Logging
 import Synchronization
 
-/// Runs one hook that belongs to no actor, such as a kind's `authorize`, on a thread of its own. A trap or an
-/// endless loop in the hook then fails one request, and stops neither connections nor shards. The threads end
-/// when no request comes.
+/// Runs a user hook that is not tied to an actor, such as `authorize`, on a dedicated thread. A trap or an
+/// infinite loop then fails only one request, without blocking connections or shards. The thread exits when
+/// it is idle.
 ///
-/// An asynchronous hook runs on the same thread between its suspension points, with the same protection.
+/// Each job of an asynchronous hook runs on the same thread, with the same protection.
 final class HookRunner: Sendable {
     /// One call of the hook.
     enum Work: Sendable {
@@ -71,7 +71,7 @@ final class HookRunner: Sendable {
 
     private enum Verdict {
         case decided(ActorError?)
-        /// A `Decision` sends the reply.
+        /// The hook is asynchronous, and its executor sends the reply later.
         case pending
     }
 
@@ -79,7 +79,7 @@ final class HookRunner: Sendable {
         /// The queued calls, at most one for each connection. The first is running.
         var queuedCalls = Deque<HookCall>()
         var answered: UInt64 = 0
-        /// Nil while no worker thread is running.
+        /// The current worker thread, or nil if none is running.
         var worker: Worker?
         /// The number of abandoned threads that have not returned, by source.
         var lost: [String?: Int] = [:]
@@ -119,7 +119,8 @@ final class HookRunner: Sendable {
         apus_guests_install()
     }
 
-    /// - Parameter reply: called once, on any thread, with the error or nil.
+    /// Queues a call of the hook. `reply` is called once, on any thread, with an error or with nil on
+    /// success.
     func run(_ work: Work, for source: String?, reply: @escaping @Sendable (ActorError?) -> Void) {
         enqueue(HookCall(source: source, work: work, reply: reply))
     }

@@ -37,7 +37,7 @@ package final class SteppingThread: Sendable {
     }
 
     private let runner = Mutex<Runner?>(nil)
-    /// Large enough for a simulation's user code and for SQLite.
+    /// The thread's stack size, which is large enough for a simulation's user code and for SQLite.
     private static let stackBytes = 1 << 20
     /// The polling interval for traps. A signal handler cannot signal a condition variable.
     private static let trapPollMicros: UInt64 = 1_000

@@ -1,11 +1,11 @@
 import CApusTraps
 
-/// Decides whether a blocked thread is the victim of an earlier trap, and so must not be blamed.
+/// Detects a thread that is blocked on a lock held by a trapped thread, so that its actor is not blamed.
 ///
-/// A trapped thread keeps its locks. `apus_guests_monitor` recognizes the locks that record their owner. For
-/// all others, such as semaphores and dispatch queues, the only evidence is a wait without a timeout after a
-/// trap. If the thread was at fault after all, the restarted process has seen no trap and quarantines its
-/// actor.
+/// A trapped thread never releases its locks. `apus_guests_monitor` detects this for locks that record their
+/// owner. For others, such as semaphores and dispatch queues, any indefinite wait after a trap is assumed to
+/// be a deadlock. If that is wrong, the wait recurs after the restart with no preceding trap, and the actor
+/// is quarantined.
 struct SuspectedDeadlock {
     /// How long a thread must stay blocked to confirm a deadlock. A shorter wait may be ordinary contention.
     private static let confirmationMicros: UInt64 = 2_000_000

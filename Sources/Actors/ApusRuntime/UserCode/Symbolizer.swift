@@ -11,7 +11,7 @@ import Darwin
 struct SourceFrame: Hashable, Sendable {
     /// The demangled function name.
     var function: String
-    /// Empty if the program has no debug information for the function.
+    /// The source file path, or an empty string if the function has no debug information.
     var path = ""
     var line = 0
 }
@@ -43,7 +43,7 @@ final class Symbolizer: Sendable {
     private let tools: [String]
     private let state = Mutex(State())
 
-    /// - Parameter tools: tried in order. Names without a slash are searched in `PATH`.
+    /// Creates a symbolizer that tries `tools` in order. Names without a slash are looked up in `PATH`.
     init(tools: [String] = ["llvm-symbolizer", "addr2line", "/usr/bin/addr2line"]) { self.tools = tools }
 
     /// Returns the frames at the addresses that lie in the executable, or nil if no tool responds in time.
@@ -80,8 +80,11 @@ final class Symbolizer: Sendable {
         }) { pause.park(micros: Self.idleMicros) }
     }
 
-    /// Both tools print each address, then a function and a `path:line` for each frame. The address 0 marks
-    /// the end of a query. Stops the process if the query fails.
+    /// Looks up addresses with the running tool and caches the frames. If that fails, stops the tool and
+    /// returns false.
+    ///
+    /// Both tools print each address, followed by a function and a `path:line` for each frame. Address 0
+    /// marks the end of a query.
     private static func query(_ addresses: [UInt], _ state: inout State, _ deadline: UInt64) -> Bool {
         guard let socket = state.process?.socket else { return false }
         let request = (addresses + [0]).map { "0x\(String($0, radix: 16))\n" }.joined()
@@ -122,7 +125,7 @@ final class Symbolizer: Sendable {
 }
 
 extension SourceFrame {
-    /// - Parameter place: `path:line`, which may be followed by a remark in parentheses.
+    /// Parses a frame from a mangled symbol and a `path:line` string, ignoring any trailing text.
     init(symbol: String, place: String = "") {
         let demangled = apus_symbol_demangle(symbol)
         defer { free(demangled) }

@@ -21,7 +21,7 @@ struct Trap: Sendable {
 
     private static let framesShown = 4
     private static let checkPrefix = "Swift runtime failure: "
-    /// The directory of the engine's own sources, whose frames do not help the author of an actor.
+    /// The root directory of the Apus sources. Frames under it are omitted from trap reports.
     private static let engineSources = String(
         #filePath.dropLast("Actors/ApusRuntime/UserCode/Trap.swift".count))
 
@@ -87,7 +87,7 @@ struct Trap: Sendable {
 
     private static func list(_ frames: [SourceFrame], count: Int) -> String {
         var seen: Set<SourceFrame> = []
-        // Recursion repeats the same frames.
+        // Remove the duplicate frames that recursion produces.
         let texts = frames.filter { seen.insert($0).inserted }.prefix(count).map { frame in
             let file = frame.path.split(separator: "/").last ?? ""
             return frame.function.prefix(200) + (frame.line > 0 ? " at \(file):\(frame.line)" : "")

@@ -9,7 +9,7 @@ package struct CommandRecord: Hashable, Sendable {
     /// The limit for the outcome, which can list the idempotency keys of interrupted steps.
     package static let outcomeBytesMax = 32 << 10
 
-    /// Microseconds since 1970.
+    /// When the command was performed, in microseconds since 1970.
     package var time: UInt64
     /// The self-reported name of the requester, or empty if none was given.
     package var by: String

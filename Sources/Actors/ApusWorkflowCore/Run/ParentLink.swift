@@ -6,7 +6,7 @@ package struct ParentLink: Hashable, Sendable {
     package var actor: UInt64
     /// A hash of the operation's path.
     package var operation: UInt64
-    /// A hash of everything that an idempotency key at this path would contain.
+    /// A hash of the run's identity and the operation's path. It changes after a rewind or a restart.
     package var execution: UInt64
 
     /// - Parameters:

@@ -5,16 +5,17 @@ package struct Parking: Hashable, Sendable {
     package enum Cause: UInt8, Sendable, CaseIterable {
         /// The actor's code trapped or blocked a thread too often.
         case quarantined = 1
-        /// An operator parked it.
+        /// An operator parked the actor.
         case byHand
     }
 
     package var cause: Cause
     /// A human-readable description of the fault, or of who parked the actor.
     package var reason: String
-    /// Microseconds since 1970.
+    /// When the actor was parked, in microseconds since 1970.
     package var since: UInt64
-    /// Whether only a schedule or a message waits for other code. Such a value is never stored.
+    /// Whether this represents an undeliverable schedule or message rather than a parked actor. Such values
+    /// are never stored.
     package private(set) var isStall: Bool = false
 
     package var statusName: String { isStall ? "stalled" : cause == .quarantined ? "quarantined" : "parked" }
@@ -50,7 +51,7 @@ package struct Strike: Hashable, Sendable {
     /// The maximum number of strikes in a run record.
     package static let countMax = 16
 
-    /// Microseconds since 1970.
+    /// When the fault occurred, in microseconds since 1970.
     package var time: UInt64
     /// A human-readable description of the fault.
     package var reason: String

@@ -4,7 +4,7 @@ import ApusBase
 struct RunActivity {
     private enum ActiveBranch {
         case attempt(StepProgress)
-        /// The step is set if the wait is for its next attempt.
+        /// A wait. For a retry or permit wait, the second value is the waiting step.
         case wait(RunCore.Wait, StepProgress?)
 
         var step: StepProgress? {

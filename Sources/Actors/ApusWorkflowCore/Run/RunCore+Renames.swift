@@ -2,10 +2,10 @@ import ApusBase
 
 /// Keeps the idempotency key of an attempt when a deploy renames its step.
 extension RunCore {
-    /// Returns the name under which this run performs a renamed step.
+    /// Returns the name that this run must use for a renamed step.
     ///
-    /// The former name applies if the history has it, or if earlier code may have started an attempt without
-    /// a record. Attempts under the new name are always recorded first.
+    /// The former name is used if it is in the history, or if a crash may have interrupted an unrecorded
+    /// attempt under it. Attempts under the new name are always recorded before they start.
     package func name(ofStep name: String, formerly: String, in scope: Node) -> String {
         guard history.node(named: name, in: scope) == nil else { return name }
         return followsCrash || history.node(named: formerly, in: scope) != nil ? formerly : name

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// Ends the delays between attempts on an operator's command.
+/// Lets an operator skip the backoff delay of steps that are waiting to retry.
 extension RunCore {
     /// Whether `skipRetryDelays` would change anything.
     package func hasDelayedRetries(at time: Timestamp) -> Bool {

@@ -73,7 +73,8 @@ extension RunCore {
             return .wait(nil)
         }
         if step.isOnlyAttempt {
-            // Such a step records its start, so it is known whether its only attempt may have begun.
+            // A single-attempt step records its start, so a recorded attempt here means that it was
+            // interrupted.
             guard step.countedAttempts == 0 else { return failAfterCrash(ticket, at: time) }
         } else if history.crashes(at: step.scope) > 0, let end = noteCrash(ticket, at: time) {
             return end
@@ -189,7 +190,7 @@ extension RunCore {
         return !isHeld
     }
 
-    /// - Returns: the number of the attempt.
+    /// Starts the step's next attempt and returns its number.
     package mutating func beginAttempt(_ ticket: Ticket, at time: Timestamp) -> UInt64 {
         steps[ticket]?.beginAttempt(at: time) ?? 0
     }

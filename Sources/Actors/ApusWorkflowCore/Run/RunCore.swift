@@ -30,9 +30,9 @@ package struct RunCore: ~Copyable, Sendable {
         package var goal: Goal
         /// The operation that waits.
         package var node: Node
-        /// Microseconds since 1970.
+        /// When the wait began, in microseconds since 1970.
         package var since: UInt64
-        /// Microseconds since 1970; nil for no limit.
+        /// When the wait times out, in microseconds since 1970, or nil if it has no timeout.
         package var deadline: UInt64?
     }
 
@@ -56,7 +56,8 @@ package struct RunCore: ~Copyable, Sendable {
     private var isDue: Bool
     /// Whether the run has crashed the process too often. A request wakes its actor, but a restart does not.
     private var isQuarantined: Bool
-    /// Whether an earlier process may have run ahead of the history, and the code has not waited since.
+    /// Whether a crashed process may have started steps that are not in the history. It is cleared once all
+    /// branches are waiting.
     private(set) var followsCrash: Bool = false
     private var lastTicket: Ticket = 0
 

@@ -26,7 +26,8 @@ package struct RunFacts: Hashable, Sendable {
         error = FailureRecord(type: type, message: parking.reason).abridged
     }
 
-    /// - Parameter parking: replaces the parking in the record.
+    /// Derives the searchable properties from a run record. `parking`, if set, overrides the record's parking
+    /// state.
     package init(_ run: RunRecord, parking: Parking? = nil) {
         if let parking = parking ?? run.parking {
             self.init(parking)

@@ -24,8 +24,8 @@ package struct RunLineage: Hashable, Sendable {
     package private(set) var previous: Previous?
     /// For each rewind, the sequence number of the first entry after it.
     package private(set) var rewinds: [UInt64] = []
-    /// Identifies the run in place of the actor's identifier (W8, W11). It is the identifier before the actor
-    /// was destroyed and restored, or a hash of the operation that started it as a child.
+    /// A value that replaces the actor ID in the run's idempotency keys (W8, W11). For a restored actor, it
+    /// is the original actor ID. For a child run, it is a hash of the parent's `start` operation.
     package var origin: UInt64?
 
     package init() {}

@@ -2,7 +2,8 @@ import ApusBase
 
 /// The addresses of a run's parent and callers. The run's history has the outgoing links.
 package struct RunLinks: Hashable, Sendable {
-    /// Only the first callers are kept, so that an actor with many callers does not rewrite the list.
+    /// The maximum number of callers. Later callers are not recorded, so that a popular actor does not keep
+    /// rewriting its run record.
     package static let callersMax = 16
 
     /// The actor whose run started this run as its child.

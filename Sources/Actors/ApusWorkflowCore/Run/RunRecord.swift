@@ -8,7 +8,7 @@ package enum StoredRunStatus: UInt8, Sendable, CaseIterable {
     case destroyed
 
     package var name: String { Self.names[Int(rawValue) - 1] }
-    /// Cached, because reflection is too slow to use whenever an actor is described.
+    /// The case names, cached because reflection is too slow to use for every actor description.
     private static let names = allCases.map { "\($0)" }
 
     /// Whether the run is blocked until an operator intervenes.

@@ -76,7 +76,7 @@ package struct StepProgress: Hashable, Sendable {
             : .step(state, attempts: attempts, failures: failures, startedAt: startedAt)
     }
 
-    /// - Returns: the number of the attempt.
+    /// Starts the next attempt and returns its number.
     mutating func beginAttempt(at time: Timestamp) -> UInt64 {
         attempts += 1
         attemptStartedAt = time.rawValue

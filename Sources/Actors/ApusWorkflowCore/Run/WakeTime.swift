@@ -5,7 +5,7 @@ package enum WakeTime: Hashable, Sendable {
     case interrupted
     /// Immediately, because work is due. Nothing was interrupted.
     case atOnce
-    /// Microseconds since 1970.
+    /// At the given time, in microseconds since 1970.
     case at(UInt64)
     /// At the next process start, which may bring different code.
     case nextStart

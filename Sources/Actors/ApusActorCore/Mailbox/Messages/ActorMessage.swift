@@ -26,7 +26,7 @@ package struct ActorMessage: Hashable, Sendable {
     /// same address. For a response, this is the target.
     package var actorID: ActorID
     package var content: Content
-    /// The encoded `TraceContext` of the operation that sent it.
+    /// The encoded `TraceContext` of the operation that sent the message.
     package var encodedTrace: [UInt8]?
     /// A hash of the calling operation and its input. Unlike the message number, it stays the same when a
     /// restored run repeats the call.

@@ -64,7 +64,7 @@ package struct UndeliveredMessages: Sendable {
 
     /// The total count, including messages that are no longer retained.
     package private(set) var count: UInt64 = 0
-    /// Oldest first.
+    /// The retained messages, oldest first.
     package private(set) var kept: [UndeliveredMessage] = []
 
     package init() {}
