@@ -50,7 +50,7 @@ private final class HandshakeObserver: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         promise.fail(error)
-        // The later handlers cannot interpret the errors of NIOSSL.
+        // Translate the error, because later handlers in the pipeline do not know the NIOSSL error types.
         if case NIOSSLError.uncleanShutdown = error {
             return context.fireErrorCaught(HTTPFailure.closedByPeer)
         }

@@ -96,7 +96,7 @@ struct ActorRouteParser {
         return .actor(address, definition, values)
     }
 
-    /// The definitions by the first word of their routes.
+    /// The operation definitions, grouped by the first path segment of their routes.
     private static let definitions: [String: [OperationDefinition]] = Dictionary(
         grouping: OperationDefinition.all, by: { $0.route?.words.first ?? "" })
 

@@ -40,9 +40,9 @@ package enum BackupOperation: Hashable, Sendable {
 package protocol BackupSource: Sendable {
     /// Returns JSON, or file contents for `read` and `tokens`.
     func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload
-    /// Performs a step for the client that `session` identifies. It is `null` for a client without a lease.
+    /// Performs a backup step for the client that `session` identifies. `session` is JSON `null` if the
+    /// client has no lease.
     func perform(_ operation: BackupOperation, session: Payload) async throws(ActorError) -> Payload
-    /// Returns the backup metrics.
     func metrics() -> [NodeMetric]
 }
 

@@ -47,7 +47,7 @@ package final class ClientGateway: Sendable {
     /// The number of open connections.
     package var connectionCount: Int { connections.count }
 
-    /// All metrics of the node.
+    /// Collects all metrics of the node.
     package func metrics() async -> [NodeMetric] { await context.metrics() }
 
     /// Binds the ports and starts serving.
@@ -231,7 +231,7 @@ final class ConnectionRegistry: Sendable {
 
     var count: Int { state.withLock { $0.channels.count } }
 
-    /// Returns `false` if the connection limit is reached.
+    /// Tracks a connection until it closes. Returns `false` if the connection limit has been reached.
     func add(_ channel: any Channel) -> Bool {
         let id = ObjectIdentifier(channel)
         let isAdded = state.withLock { state in
@@ -267,9 +267,8 @@ final class ConnectionRegistry: Sendable {
     }
 }
 
-/// The address for clients cannot be bound.
+/// The error thrown when the gateway cannot bind its listening address.
 package struct CannotListen: Error, CustomStringConvertible {
-    /// The requested host.
     package let host: String
     package let port: Int
     private let reason: String

@@ -60,7 +60,8 @@ final class ConnectionWatch {
             arm()
             onPing()
         case .close(let reason):
-            // Fire only once. The linger timeout bounds the close itself.
+            // Stop the timer so that `onClose` is called only once. The linger timeout limits how long
+            // closing can take.
             let close = onClose
             end()
             close(reason)

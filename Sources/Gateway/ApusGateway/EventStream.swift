@@ -19,7 +19,6 @@ final class EventStream: StreamedBody {
 
     private let gateway: GatewayContext
     private let inbox: LoopWorkQueue
-    /// The client's credentials.
     let credentials: ClientAuth
     private let receiver: NIOLoopBound<any DeliveryReceiver>
     private var subscriptions = SubscriptionTable()
@@ -102,6 +101,6 @@ final class EventStream: StreamedBody {
         return true
     }
 
-    /// Whether everything has reached the socket.
+    /// Whether all buffered output has been written to the socket.
     var isWritten: Bool { outbound.pendingFrames == 0 }
 }

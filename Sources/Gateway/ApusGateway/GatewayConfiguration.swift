@@ -26,7 +26,7 @@ package struct GatewayConfiguration: Sendable {
     package var session = SessionLimits()
     /// The connection timeouts.
     package var deadlines = ConnectionDeadlines.Settings()
-    /// Web pages that may call the node.
+    /// The web origins from which browsers may call the node.
     package var origins = BrowserOrigins()
     /// The authentication and rate limit settings.
     package var access = AccessPolicy()
@@ -45,7 +45,7 @@ package struct GatewayConfiguration: Sendable {
     package var tracer = TraceSpan.installedTracer
     /// Receives the duration of each request, on any thread.
     package var latencyObserver: LatencyMetric.Observer?
-    /// The port for TLS clients.
+    /// The settings of the TLS port, or `nil` if the gateway does not serve TLS.
     package var secure: SecureListener?
     /// The node name in the `welcome` frame, for display and logs.
     package var nodeName = "apus"
@@ -55,7 +55,7 @@ package struct GatewayConfiguration: Sendable {
     /// The address and certificate of the TLS port.
     package struct SecureListener: Sendable {
         package var host: String
-        /// 0 for any free port.
+        /// The port number, or 0 to use any free port.
         package var port: Int
         package var certificate: any ListenerCertificate
         /// Whether the gateway opens no plain-text port.

@@ -170,7 +170,7 @@ extension HTTPConnectionHandler {
         } catch { outcome = .response(MCPCall().failure(.parseError, error.message)) }
         switch outcome {
         case .response(let response):
-            // Counts toward the rate limit, as `submit` does for a tool call.
+            // Charge this request to the caller's rate limit. For a tool call, `submit` does so.
             try gateway.access.admit(exchange.credentials, for: [])
             answer(response)
         case .call(let call, var request, let timeout):

@@ -55,7 +55,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         self.context = context
         peer = ClientAuth(from: context.remoteAddress, token: nil)
         if gateway.access.policy.requiresTokens { inbox.tokens.add(self) }
-        // `handlerRemoved` replaces these closures when the connection ends or is upgraded.
+        // `unowned` is safe: `handlerRemoved` replaces these closures on a close or an upgrade.
         activity.activity = { [unowned self] unfinished in self.currentActivity(unfinished) }
         activity.watch.onClose = { [unowned self] reason in self.deadlinePassed(reason) }
         activity.watch.onPing = { [unowned self] in self.streamWasIdle() }
@@ -328,7 +328,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     // MARK: Events
 
-    /// Starts an event stream. If the kind has no such event, describes `other`, whose key is the whole path.
+    /// Starts an event stream. If the event is unknown, responds with the description of the actor `other`.
     func stream(
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.SubscriptionRequest,
         unlessActor other: ActorAddress?

@@ -50,7 +50,7 @@ final class HTTPExchange {
     var token: RequestToken?
     /// Receives the parts of a streamed reply; nil if the operation never has one.
     var channel: ReplyChannel?
-    /// Whether the request waits for a message or a run to complete.
+    /// Whether the request is waiting for a queued message or a workflow run to complete.
     var waits = false
     /// Whether a trailing `/database` is now treated as a route instead of as part of the key.
     var isDatabaseRoute = false
@@ -191,7 +191,7 @@ final class HTTPExchange {
         } catch { throw .validation("the body is \(TypedText.explain(error, in: bytes))", field: field) }
     }
 
-    /// The idempotency key, by which duplicates of the request are detected.
+    /// The request's idempotency key, which is used to detect duplicates. Throws if the key is invalid.
     var identity: RequestIdentity? {
         get throws(ActorError) {
             guard let idempotencyKey else { return nil }
@@ -308,8 +308,9 @@ struct HTTPAnswer {
         }
     }
 
-    /// `EventSource` gives up after any status but 200, so a temporary error becomes an empty stream that
-    /// tells the browser when to reconnect.
+    /// Adapts an error response for a browser's `EventSource`, which stops reconnecting after any status
+    /// other than 200. A 429 or 503 response becomes an empty event stream that tells the browser when to
+    /// reconnect.
     func adapted(to exchange: HTTPExchange?) -> HTTPAnswer {
         guard let exchange, exchange.isEventSource, exchange.raw == nil,
             status == .serviceUnavailable || status == .tooManyRequests

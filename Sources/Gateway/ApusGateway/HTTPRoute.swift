@@ -22,8 +22,9 @@ package enum HTTPRoute: Hashable, Sendable {
     /// An ambiguous path that ends with `/database`. It refers to the second actor, whose key includes that
     /// segment, if that actor exists. Otherwise it refers to the database of the first actor.
     case databaseUnlessActor(ActorAddress, ActorAddress)
-    /// A path that ends with `/events/{name}`, which is a part of the key if the kind has no such event.
-    /// `after` is the position of the last event that the client received.
+    /// A subscription to server-sent events, from a path that ends with `/events/{name}`. `after` is the
+    /// position of the last event that the client received. If the kind has no such event, the path instead
+    /// refers to `unlessActor`, whose key includes those two segments.
     case events(ActorAddress, String, after: String?, unlessActor: ActorAddress?)
     /// A request whose body becomes a blob.
     case upload(ActorAddress, name: String?)
@@ -40,7 +41,7 @@ package enum HTTPRoute: Hashable, Sendable {
     case document(String)
     /// A request for the WebSocket path without a valid upgrade.
     case connect
-    /// The Model Context Protocol.
+    /// The Model Context Protocol endpoint.
     case mcp
     /// The caller's name and permissions.
     case whoami
@@ -60,7 +61,7 @@ package enum HTTPRoute: Hashable, Sendable {
         let (path, query) = (parts[0], parts.count > 1 ? parts[1] : "")
         guard path.first == "/" else { throw Refusal(error: .badRequest("the path must begin with /")) }
         let segments = Self.segments(of: path, method)
-        // Convert to `String`, which is compared by bytes. `Substring` is compared by characters.
+        // Convert to `String`, because comparing a `Substring` character by character is slower.
         switch (String(segments[0]), segments.count) {
         case ("webhooks", 3):
             guard let kind = segments[1].percentDecoded, let name = segments[2].percentDecoded else {
@@ -132,7 +133,7 @@ package enum HTTPRoute: Hashable, Sendable {
         }
     }
 
-    /// The parameters of a query. The first value of each name counts.
+    /// Parses a query string. If a parameter occurs more than once, its first value is used.
     static func parameters(_ query: Substring) -> [String: String] {
         query.split(separator: "&").reversed().reduce(into: [:]) { values, pair in
             let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
@@ -232,6 +233,6 @@ package enum HTTPRoute: Hashable, Sendable {
         return .bulkCommand(command, search)
     }
 
-    /// Returns `nil` for an invalid escape or invalid UTF-8.
+    /// Percent-decodes a path segment. Returns `nil` if it contains an invalid escape or invalid UTF-8.
     static func percentDecoded(_ segment: Substring) -> String? { segment.percentDecoded }
 }

@@ -16,7 +16,7 @@ package struct InspectorPage: Hashable, Sendable {
         ("referrer-policy", "no-referrer"),
     ]
 
-    /// All pages by their paths.
+    /// All inspector files, keyed by URL path.
     package static let all: [String: InspectorPage] = {
         var count = 0
         let first = apus_pages(&count)

@@ -12,7 +12,8 @@ enum LimitHolders {
 
     static func adding(from service: any ActorService, to reply: @escaping Reply) -> Reply {
         { result in
-            // The host writes `limits` last, so most descriptions need no parsing.
+            // `limits` is always the last JSON member, so checking the suffix avoids parsing most
+            // descriptions.
             guard case .success(.document(let description)) = result,
                 description.bytes.suffix(4).elementsEqual("\"}]}".utf8),
                 var limits = description["limits"]?.elements

@@ -1,7 +1,7 @@
 import ApusBase
 import ApusProtocol
 
-/// A request below `/limits`.
+/// A route under `/limits`, which lists, shows, overrides or resets flow control limits.
 package enum LimitRoute: Hashable, Sendable {
     case list(after: ActorAddress?, limit: Int)
     case show(ActorAddress)

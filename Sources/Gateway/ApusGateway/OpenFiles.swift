@@ -4,7 +4,7 @@ import Glibc
 import Darwin
 #endif
 
-/// The limit on open files, of which each connection needs one.
+/// Manages the process's limit on open file descriptors. Each client connection needs one descriptor.
 package enum OpenFiles {
     /// Raises the process's limit as far as the system allows without privileges.
     /// - Returns: the limit now in force.
@@ -16,7 +16,8 @@ package enum OpenFiles {
         let resource = RLIMIT_NOFILE
         #endif
         guard getrlimit(resource, &limit) == 0 else { return 1024 }
-        // Some systems reject values below the hard limit, such as macOS above `kern.maxfilesperproc`.
+        // Halve the value until it is accepted. Some systems reject values that are within the hard limit;
+        // for example, macOS rejects values above `kern.maxfilesperproc`.
         var raised = limit
         raised.rlim_cur = min(limit.rlim_max, 1 << 20)
         while raised.rlim_cur > limit.rlim_cur {

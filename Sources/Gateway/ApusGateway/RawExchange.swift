@@ -32,7 +32,8 @@ struct RawExchange {
         }
     }
 
-    /// The head of the handler's response. The node's CORS policy replaces the handler's.
+    /// Builds the response head for an `onRequest` response. The node's CORS headers replace any that the
+    /// handler has set.
     static func responseHead(
         status: Int, _ headers: [RawHeader], for exchange: HTTPExchange
     ) -> HTTPResponseHead {

@@ -4,7 +4,8 @@ import ApusTracing
 import NIOCore
 import Synchronization
 
-/// Passes the requests of clients to the node, measures them, and starts their spans.
+/// Submits client requests to the `ActorService`, and records latency metrics, error counts and a tracing
+/// span for each. Any thread can call it.
 final class RequestMonitor: Sendable {
     private struct Series {
         var durations = LatencyHistogram()

@@ -54,10 +54,12 @@ final class ReplyBody: StreamedBody {
     private var output = ByteBuffer()
     private var outputCost = 0
     private var unwrittenCost = 0
-    /// The last two bytes of a raw body. A comment may follow only a complete event.
+    /// The last two bytes of a raw body. They show whether an event has just ended, which is the only place
+    /// where a keep-alive comment can be inserted.
     private var tail: [UInt8] = [0x0A, 0x0A]
 
-    /// - Parameter part: The first part of the reply, which decides between values and a raw response.
+    /// Creates the body from the first part of a reply. A `head` part starts a raw HTTP response, and any
+    /// other part starts an event stream.
     init(_ exchange: HTTPExchange, startingWith part: ReplyPart, service: any ActorService) {
         var rawHeaders: [RawHeader]?
         if case .head(let status, let headers) = part {

@@ -67,7 +67,7 @@ final class UpgradeGate: ChannelDuplexHandler, RemovableChannelHandler {
     /// Whether the current request has been read completely.
     private var hasEnded = false
 
-    /// `decoding` is the handler that wraps `decoder`.
+    /// Creates the gate. `decoding` must be the pipeline handler that wraps `decoder`.
     init(
         _ upgrader: any HTTPServerProtocolUpgrader & Sendable, encoder: HTTPResponseEncoder,
         decoder: RenewableDecoder, decoding: ByteToMessageHandler<RenewableDecoder>,

@@ -177,7 +177,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private func perform(_ frame: ClientFrame, bytes: Int) {
         if case .hello(_, _, let token) = frame, !session.hasReceivedHello {
             credentials.show(token)
-            // The connection must close when its token ends, even if it never sends a request.
+            // Mark the token as accepted now, so that its expiry also closes an idle connection.
             let then = { [self] (_: KindDecision) in credentials.noteAccepted(ifValidAt: gateway.access) }
             awaitsAuth = gateway.access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, then))
             if !awaitsAuth { then(.notEvaluated) }
@@ -245,7 +245,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         }
     }
 
-    /// Returns `false` if the subscription was rejected, in which case the client has been notified.
+    /// Subscribes to an event. If that fails, notifies the client and returns `false`.
     private func subscribe(_ asked: SubscriptionTable.SubscriptionRequest, _ verdict: KindDecision) -> Bool {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let (id, pauses) = (asked.id, asked.pauses)

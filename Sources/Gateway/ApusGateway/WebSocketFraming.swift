@@ -30,7 +30,7 @@ final class BoundaryFrameDecoder: ByteToMessageDecoder {
 
 /// Stateless helpers that encode frames and unmask payloads.
 enum WebSocketBytes {
-    /// Appends a server's frame (whole, unmasked) to `buffer`.
+    /// Appends an unfragmented, unmasked server frame to `buffer`.
     static func append(opcode: UInt8, _ payload: [UInt8], to buffer: inout ByteBuffer) {
         buffer.writeInteger(0x80 | opcode)
         switch payload.count {
@@ -83,8 +83,8 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
     private let start: @Sendable (any Channel, _ subprotocol: String, _ token: String?) throws -> Void
     private let subprotocols: [String]
 
-    /// `subprotocols` is in order of preference. `start` adds the handlers of an upgraded connection, and is
-    /// called on its event loop.
+    /// Creates an upgrader that supports `subprotocols`, in order of preference. `start` is called on the
+    /// event loop of an upgraded connection to add its handlers.
     init(
         path: String, subprotocols: [String], configuration: GatewayConfiguration,
         start: @escaping @Sendable (any Channel, _ subprotocol: String, _ token: String?) throws -> Void

@@ -22,7 +22,7 @@ extension ActorError {
         public let name: String
         /// The HTTP status of a response with this error.
         public let httpStatus: Int
-        /// What to do about the error, or nil for a code that is not in the catalogue.
+        /// Advice on how to resolve the error, or `nil` if the code is not a built-in code.
         public let remedy: String?
         package let retry: Retry
 
@@ -63,13 +63,13 @@ extension ActorError {
     /// Returns whether the error has this code.
     public func `is`(_ code: Code) -> Bool { group == code.group && self.code == code.name }
 
-    /// The catalogue's entry for the error's group and code.
+    /// The error's group and code as a `Code` value.
     public var typedCode: Code { Code(code, group: group) }
 
-    /// The status of the error over HTTP (RFC 9110).
+    /// The HTTP status code of a response with this error (RFC 9110).
     public var httpStatus: Int { typedCode.httpStatus }
 
-    /// How long to wait before a retry, if waiting is the only remedy.
+    /// The number of seconds to wait before retrying, or `nil` if the error does not specify a delay.
     public var retryAfterSeconds: Int? {
         if case .after(let seconds) = typedCode.retry { seconds } else { nil }
     }

@@ -31,7 +31,7 @@ public struct ActorError: Error, Hashable, Sendable, Codable {
 extension ActorError {
     /// The actor does not exist.
     public static func notFound(_ address: ActorAddress) -> ActorError {
-        // This usually results from a trailing slash in the path.
+        // An empty last key part usually results from a trailing slash in the path.
         let isCutOff = address.key.parts.count > 1 && address.key.parts.last == ""
         let hint = isCutOff ? "; the last part of its key is empty" : ""
         return ActorError(.actorNotFound, "actor \(address) does not exist" + hint)

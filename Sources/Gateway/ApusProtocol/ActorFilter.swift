@@ -27,7 +27,8 @@ public struct ActorFilter: Hashable, Sendable {
     /// The statuses of a run that is in progress and not blocked.
     public static let going = ["pending", "running", "sleeping", "waiting", "retrying"]
 
-    /// Adds all statuses of a run in progress if one is present, because such a run alternates between them.
+    /// Expands `statuses` to include every in-progress status if it contains any of them, because a run in
+    /// progress alternates between these statuses.
     package static func statuses(equivalentTo statuses: Set<String>) -> Set<String> {
         statuses.isDisjoint(with: going) ? statuses : statuses.union(going)
     }
@@ -161,7 +162,8 @@ public struct ActorFilter: Hashable, Sendable {
         return found
     }
 
-    /// `latest` is the latest time at which the run may have entered its status.
+    /// Returns whether a run has one of the selected statuses, and entered that status no later than
+    /// `latest`.
     private func matches(_ run: Payload?, latest: String?) -> Bool {
         guard statuses.isEmpty || run?["status"]?.string.map(statuses.contains) == true else { return false }
         guard let latest else { return true }

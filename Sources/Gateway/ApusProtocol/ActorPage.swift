@@ -6,10 +6,12 @@ package struct ActorPage {
     package var hasMore = false
     /// The cursor for the next page. After filtering, it can be beyond the last returned actor.
     package var next: SearchPosition?
-    /// Confirms the age filter that was applied, because earlier releases ignore it.
+    /// The minimum age by which the page was filtered. The response echoes it so that clients can detect an
+    /// older node that ignores this filter.
     package var olderSeconds: UInt64?
 
-    /// Whether the search used the index, which confirms parameters that earlier releases ignore.
+    /// Whether the search used the index. Clients use this to detect an older node that ignores the newer
+    /// search parameters.
     package var isIndexed = false
     /// The number of actors whose search attributes are not backfilled yet.
     package var unindexed = 0
@@ -36,7 +38,8 @@ package struct ActorPage {
     /// Merges disjoint pages and keeps the first `limit` actors.
     package init(merging pages: [ActorPage], limit: Int) {
         var all = pages.flatMap(\.actors).sorted { $0.address < $1.address }
-        // Stop at the end of the earliest truncated page, because its next actors may precede the others.
+        // Drop actors beyond the end of the earliest truncated page, because the actors that this page
+        // omitted could sort before them.
         let horizon = pages.filter(\.hasMore).compactMap(\.actors.last?.address).min()
         if let horizon { all.removeAll { $0.address > horizon } }
         actors = Array(all.prefix(limit))

@@ -34,7 +34,7 @@ package struct ActorRequest: Sendable {
         case describe
         /// The history of the run. Never wakes or creates the actor.
         case history
-        /// Any other read. Never wakes or creates the actor.
+        /// Performs a read-only operation that has no case of its own. Never wakes or creates the actor.
         case read(any ReadOperation)
         /// Waits until the run ends, and returns its output. Never wakes the actor.
         case awaitRun

@@ -112,13 +112,13 @@ package struct CBORReader {
         }
     }
 
-    /// Swift's description of a finite number is valid JSON and round-trips exactly.
+    /// Appends a finite number. Swift's description of such a number is valid JSON and round-trips exactly.
     private mutating func append(_ number: Double) throws(CBORError) {
         guard number.isFinite else { throw error(.unsupported("number that is not finite")) }
         JSONWriter.append(raw: "\(number)", to: &json)
     }
 
-    /// The bytes of a string, its pieces joined if its length is indefinite.
+    /// Reads the bytes of a string, and concatenates its chunks if it has an indefinite length.
     private mutating func string(_ argument: UInt64?, major: UInt8) throws(CBORError) -> [UInt8] {
         if let argument { return Array(try take(argument)) }
         var joined: [UInt8] = []

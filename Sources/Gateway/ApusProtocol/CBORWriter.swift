@@ -34,7 +34,8 @@ package struct CBORWriter {
         }
     }
 
-    /// A string with an unpaired surrogate is invalid, and is replaced by U+FFFD.
+    /// Appends a CBOR text string. `text` is `nil` for a JSON string with an unpaired surrogate, which is
+    /// written as U+FFFD.
     private static func appendText(_ text: String?, to cbor: inout [UInt8]) {
         let utf8 = (text ?? "\u{FFFD}").utf8
         appendHead(major: 3, UInt64(utf8.count), to: &cbor)

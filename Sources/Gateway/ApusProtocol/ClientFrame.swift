@@ -49,10 +49,11 @@ public struct RequestFrame: Hashable, Sendable {
     public enum Operation: Hashable, Sendable {
         case call(action: String, input: Payload)
         case send(queue: String, body: Payload, options: MessageOptions = MessageOptions())
-        /// Without a timeout, the request waits until the connection closes.
+        /// Sends a message and waits for its reply. Without a timeout, it waits until the reply arrives or
+        /// the connection closes.
         case request(
             queue: String, body: Payload, timeoutMillis: UInt64?, options: MessageOptions = MessageOptions())
-        /// If `ifAbsent` is true, an existing actor is returned instead of an error.
+        /// Creates the actor. If `ifAbsent` is `true`, an existing actor is returned instead of an error.
         case create(input: Payload?, ifAbsent: Bool)
         case get
         case history

@@ -1,6 +1,6 @@
 // The JSON requests and responses of `/cluster`. Times are in ISO 8601 format, in UTC.
 
-/// `GET /cluster`.
+/// The response to `GET /cluster`.
 package struct ClusterDocument: Hashable, Sendable, Codable {
     package var member: Bool
     /// A warning or advice for the operator. Absent if the cluster is healthy.
@@ -36,9 +36,9 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     /// The release and format versions of one node.
     package struct NodeRelease: Hashable, Sendable, Codable {
         package var node: UInt64
-        /// Absent if the node is down or unreachable.
+        /// The node's release, or `nil` if the node is down or unreachable.
         package var release: String?
-        /// Absent if the release is unknown or does not report it.
+        /// The newest format version that the node supports, or `nil` if the node has not reported it.
         package var supportedFormatVersion: Int?
         /// The value of the node's `--keep-format-version`, if it prevents an automatic raise.
         package var keptFormatVersion: Int?
@@ -52,7 +52,7 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     }
 }
 
-/// `GET /cluster/nodes`.
+/// The response to `GET /cluster/nodes`.
 package struct NodesDocument: Hashable, Sendable, Codable {
     package struct Node: WireDocument {
         package var node: UInt64 = 0
@@ -66,7 +66,7 @@ package struct NodesDocument: Hashable, Sendable, Codable {
         package var clientAddress: String = ""
         package var store: String = ""
         package var incarnation: UInt32 = 0
-        /// `voter`, `learner`, or absent.
+        /// The node's Raft role: `voter`, `learner`, or `nil` if it has neither role.
         package var consensus: String?
         /// The number of partitions that the node owns. `inSync` counts the node's in-sync replicas, and
         /// `learns` counts its replicas that are still catching up.
@@ -87,7 +87,7 @@ package struct NodesDocument: Hashable, Sendable, Codable {
     package init(nodes: [Node]) { self.nodes = nodes }
 }
 
-/// `GET /cluster/partitions`.
+/// The response to `GET /cluster/partitions`.
 package struct PartitionsDocument: Hashable, Sendable, Codable {
     package struct Partition: WireDocument {
         package var partition: UInt32 = 0
@@ -110,7 +110,7 @@ package struct PartitionsDocument: Hashable, Sendable, Codable {
     package init(partitions: [Partition]) { self.partitions = partitions }
 }
 
-/// `GET /cluster/tokens`.
+/// The response to `GET /cluster/tokens`.
 package struct TokensDocument: Hashable, Sendable, Codable {
     package struct Token: Hashable, Sendable, Codable {
         /// Identifies the token without revealing it.

@@ -88,7 +88,8 @@ struct Envelope {
         var value: Range<Int>
     }
 
-    /// Bounds the quadratic duplicate check. No valid frame has this many members.
+    /// The maximum number of members in a frame. It bounds the quadratic duplicate check, and no valid frame
+    /// reaches it.
     static let membersMax = 24
     private var entries: [Entry] = []
 
@@ -231,7 +232,7 @@ extension Envelope {
         return text
     }
 
-    /// nil when the member is absent or null.
+    /// Returns `nil` if the member is absent or null, and throws if it is not a valid string.
     func optionalString(_ field: Field, _ bytes: borrowing Span<UInt8>) throws(FrameError) -> String? {
         guard let slice = self[field], !slice.isNull(in: bytes) else { return nil }
         return try string(field, bytes)

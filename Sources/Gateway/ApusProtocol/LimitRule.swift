@@ -36,8 +36,8 @@ package struct LimitRule: Hashable, Sendable {
         return rule
     }
 
-    /// For each of `others`, the index of the rate of this rule that it continues: an equal rate, or else one
-    /// with the same period, or else the first remaining one.
+    /// Matches each rate in `others` to a distinct rate of this rule, and returns the indices of the matches.
+    /// An equal rate is preferred, then a rate with the same period, then the first unmatched rate.
     package func indices(matching others: [Rate]) -> [Int?] {
         var found = [Int?](repeating: nil, count: others.count)
         let tests: [(Rate, Rate) -> Bool] = [
@@ -55,7 +55,7 @@ package struct LimitRule: Hashable, Sendable {
 
     // MARK: Storage
 
-    /// Nodes before format version 4 read at most one rate.
+    /// Encodes the rule. Nodes that predate format version 4 can decode it only if it has at most one rate.
     package func write(to writer: inout ByteWriter) {
         writer.optional(concurrency) { $0.varint($1) }
         writer.varint(rates.count)
@@ -129,7 +129,7 @@ extension ActorAddress {
     /// The action that overrides a limit's rule. The input `null` removes the override.
     package static let overrideLimitAction = "override"
 
-    /// Returns `nil` for a key that is empty or too long.
+    /// Creates the address of the limit with this key. Returns `nil` if the key is empty or too long.
     package init?(limit key: String) {
         guard !key.isEmpty,
             let address = try? ActorAddress(kind: ActorKind(Self.limitKind), key: ActorKey([key]))

@@ -8,9 +8,9 @@ package struct RoutingMap: Hashable, Sendable {
     package struct Entry: Hashable, Sendable {
         package var partition: PartitionID
         package var epoch: Epoch
-        /// Counts the changes of the entry.
+        /// The number of times that the entry has changed.
         package var revision: UInt64
-        /// `nil` while the partition has no owner.
+        /// The node that owns the partition, or `nil` if it has no owner.
         package var owner: NodeID?
 
         package init(partition: PartitionID, epoch: Epoch, revision: UInt64, owner: NodeID?) {

@@ -103,7 +103,8 @@ extension Steering {
         }
     }
 
-    /// Restricts the command to a listed run, which can change before it receives the command.
+    /// Returns a copy of the command that applies only if the run still has the ID `run` and matches
+    /// `filter`. A run can change between being listed and receiving the command.
     package func limited(to filter: ActorFilter, run: String?) -> Steering {
         var (limited, filter) = (self, filter)
         if filter.statuses.isEmpty { filter.statuses = Set(usualStatuses) }

@@ -40,7 +40,7 @@ package struct WebhookRoute: Sendable {
     package var bodyBytesMax: Int?
     /// Whether `handle` also receives `GET` and `HEAD` requests, which have no signature.
     package var handlesVerification: Bool = false
-    /// Runs the kind's code.
+    /// The webhook handler that the actor kind declares.
     package var handle: @Sendable (RawRequest) async throws -> Outcome
 
     package init(

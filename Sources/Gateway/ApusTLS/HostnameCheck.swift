@@ -14,8 +14,9 @@ package enum HostnameCheck: Hashable, Sendable {
     case unnecessary
     case anyHost
     case host(String)
-    /// The only check of the host, where NIOSSL's must be disabled. NIOSSL rejects a name with an underscore,
-    /// and compares an IP address with the socket's peer, even if that is a proxy.
+    /// Verifies the host in place of NIOSSL's hostname verification, for connections on which that must be
+    /// disabled. NIOSSL rejects names with an underscore, and compares an IP address with the socket's peer
+    /// even if the peer is a proxy.
     case replacing(String)
 
     /// The error for a certificate that lists an IP address and could not be matched to the host name.

@@ -7,7 +7,8 @@ import Foundation
 /// Describes one backup, which is a consistent snapshot of all partitions.
 package struct BackupManifest: Codable, Sendable {
     package static let formatNewest = 2
-    /// The format of a partial backup, which earlier releases would restore as if it were complete.
+    /// The format number of a partial backup. It exceeds `formatNewest` so that earlier releases reject the
+    /// backup instead of restoring it as if it were complete.
     package static let formatPartial: Int = 3
 
     package struct Part: Codable, Hashable, Sendable {

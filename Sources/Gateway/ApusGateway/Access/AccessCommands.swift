@@ -79,8 +79,8 @@ extension AccessGate {
         }
     }
 
-    /// Reads `{"may": ["call"], "name": "", "kinds": [], "keys": [], "expiresInSeconds": 3600,
-    /// "requestsPerSecond": 50}`.
+    /// Creates the grant for a new token from a request body such as `{"may": ["call"], "name": "", "kinds":
+    /// [], "keys": [], "expiresInSeconds": 3600, "requestsPerSecond": 50}`.
     private static func grant(
         for token: String, _ body: Payload, at now: Timestamp
     ) throws(ActorError) -> AccessGrant {

@@ -52,7 +52,8 @@ extension Caller {
 }
 
 extension AccessRequest.Operation {
-    /// Returns `nil` for operator commands.
+    /// Converts a request's operation to the form that `authorize` receives. Returns `nil` for operator
+    /// commands, which bypass `authorize`.
     init?(_ operation: ActorRequest.Operation) {
         switch operation {
         case .getOrCreate, .create: self = .create

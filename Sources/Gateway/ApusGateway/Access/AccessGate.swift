@@ -145,7 +145,8 @@ struct ClientAuth: Sendable {
     private(set) var digest: [UInt8]?
     private(set) var jwt: PresentedJWT?
 
-    /// `token` is the value from the request. A malformed token is treated as unknown.
+    /// Creates credentials from the client's address and the token in its request. A malformed token is
+    /// treated as an unknown token.
     init(from address: SocketAddress?, token: String?) {
         isLocal = address.map(Self.isLocal) ?? false
         self.address = Self.bytes(address)

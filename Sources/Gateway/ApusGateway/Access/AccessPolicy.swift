@@ -22,7 +22,7 @@ package struct AccessPolicy: Sendable {
 
     /// The host names that a node without authentication accepts.
     package var hosts = AllowedHosts()
-    /// If `nil`, only stored tokens are accepted.
+    /// The verifier for JWTs, or `nil` if the gateway accepts only stored tokens.
     package var jwtVerifier: (any JWTVerifier)?
     /// Whether authentication is enabled.
     package var requiresTokens: Bool { operatorDigest != nil }

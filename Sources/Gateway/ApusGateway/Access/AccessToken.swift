@@ -4,7 +4,7 @@ import ApusProtocol
 
 /// Generates and hashes bearer tokens.
 package enum AccessToken {
-    /// The minimum length. A shorter token could be guessed.
+    /// The minimum length of a token. A shorter token could be guessed.
     package static let charactersMin = 16
     static let charactersMax = VerifiedJWT.bytesMax
 

@@ -23,9 +23,9 @@ package final class AuditTrail: Sendable {
         var from: String
         var command: String
         var actor: String?
-        /// `nil` if the command succeeded.
+        /// The error with which the command failed, or `nil` if it succeeded.
         var error: ActorError?
-        /// The result if there is no error.
+        /// The result text to log if `error` is `nil`.
         var outcome: String = "done"
     }
 
@@ -44,7 +44,8 @@ package final class AuditTrail: Sendable {
         return UInt64(time.tv_sec) * 1_000_000 + UInt64(time.tv_nsec / 1_000)
     }
 
-    /// Records a decision that an actor has committed. The actor does not know the client's address.
+    /// Logs a person's decision, such as an approval, that an actor has committed. The entry has no client
+    /// address, because the actor does not know it.
     package func add(decision: String, by person: String, about actor: ActorAddress) {
         add(Entry(by: person, from: "", command: decision, actor: "\(actor)"))
     }

@@ -1,7 +1,7 @@
 import ApusBase
 import ApusProtocol
 
-/// Responses that depend on who the caller is.
+/// Routes whose responses depend on the caller's identity and permissions.
 extension GatewayContext {
     /// `GET /whoami`: the caller's name and permissions.
     func describeCaller(_ credentials: ClientAuth) throws(ActorError) -> Payload {

@@ -100,7 +100,7 @@ final class GatewayContext: Sendable {
         }
     }
 
-    /// All metrics of the node.
+    /// Collects the node's service, request, backup and certificate metrics.
     func metrics() async -> [NodeMetric] {
         let certificate =
             configuration.secure.map { [NodeMetric.certificateExpiry("clients", $0.certificate.expiry)] }
@@ -132,7 +132,7 @@ final class GatewayContext: Sendable {
             }
             let answer = try await body()
             guard let trail else { return answer }
-            // Take the name of a new token from the response.
+            // If the command created a token, add the token's name to the audit entry.
             if let name = answer["name"]?.string { entry.command += " " + name }
             trail.add(entry)
             return answer
@@ -168,7 +168,8 @@ extension ActorRequest {
 }
 
 extension ActorRequest.Operation {
-    /// The audit log's name for a message that approves or rejects something, and otherwise `nil`.
+    /// The command name to write to the audit log if this operation sends an approval or a denial to a queue.
+    /// `nil` for all other operations.
     fileprivate var decision: String? {
         switch self {
         case .send(let queue, let body, _), .request(let queue, let body, _, _):

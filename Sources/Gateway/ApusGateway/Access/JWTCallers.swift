@@ -20,7 +20,8 @@ final class PresentedJWT: Sendable {
     }
 }
 
-/// Turns JWTs into callers. A signature is checked once; expiry and revocation are checked on every use.
+/// Authenticates JWTs and creates a `Caller` for each. Signature checks are cached, but expiry and revocation
+/// are checked on every use.
 final class JWTCallers: Sendable {
     fileprivate struct Entry {
         var token: VerifiedJWT
@@ -28,7 +29,8 @@ final class JWTCallers: Sendable {
         var revocation: [UInt8]
     }
 
-    /// The cache has two generations of this size, and drops the older one when the newer one is full.
+    /// The maximum number of entries in each of the cache's two generations. The older generation is dropped
+    /// when the newer generation is full.
     private static let generationMax = 8_192
 
     private let verifier: any JWTVerifier
@@ -44,7 +46,8 @@ final class JWTCallers: Sendable {
         guard verifier.trusts(key: entry.token.key) else {
             throw ActorError(.unauthenticated, "the JWT's signing key has been revoked")
         }
-        // A token that was issued before the revocation has a later `iat` if the issuer's clock is ahead.
+        // Allow for clock skew: if the issuer's clock is ahead, a token that was issued before the revocation
+        // can have an `iat` after it.
         if let revocation = table[entry.revocation], revocation.isGood(at: now),
             entry.token.grant.createdAt <= revocation.createdAt + VerifiedJWT.clockSkewMax
         {
@@ -110,7 +113,8 @@ final class JWTCallers: Sendable {
             expiresAt: now + (VerifiedJWT.lifetimeMax + VerifiedJWT.clockSkewMax))
     }
 
-    /// Inverts the subject's hash, so that no client can construct a token with this digest.
+    /// Returns the token table key for a subject's revocation. The hash is inverted so that no client can
+    /// construct a token with this digest.
     private static func revocationDigest(of subject: String) -> [UInt8] {
         AccessToken.digest(of: subject).map { ~$0 }
     }

@@ -25,7 +25,8 @@ extension AccessGate {
 }
 
 extension Caller {
-    /// The claims that differ in every issued token. `fva` is Clerk's, and the last three are Entra's.
+    /// The claims that differ in every issued token, and are ignored when tokens are compared. Clerk issues
+    /// `fva`, and Microsoft Entra issues `aio`, `rh` and `uti`.
     private static let changingClaims: Set = [
         "exp", "iat", "nbf", "jti", "nonce", "at_hash", "c_hash", "auth_time", "fva", "aio", "rh", "uti",
     ]

@@ -143,7 +143,8 @@ struct MCPCall {
     }
 
     var id = Payload.null
-    /// Whether the request uses the current revision.
+    /// Whether the request uses the current MCP revision, rather than an earlier revision that begins with
+    /// `initialize`.
     var isCurrent = false
     var startsRun = false
 
@@ -171,7 +172,7 @@ struct MCPCall {
     func failure(_ failure: Failure, _ message: String, data: JSONMembers? = nil) -> HTTPAnswer {
         let status: HTTPResponseStatus =
             switch failure {
-            // In the earlier revisions, 404 means that the session has ended.
+            // Clients of earlier revisions receive 200, because they interpret 404 as an expired session.
             case .methodNotFound: isCurrent ? .notFound : .ok
             case .invalidParameters: isCurrent ? .badRequest : .ok
             default: .badRequest

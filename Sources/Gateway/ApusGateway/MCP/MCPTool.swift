@@ -5,13 +5,15 @@ import ApusProtocol
 package struct MCPTool: Sendable {
     package enum Operation: Hashable, Sendable {
         case action(String, isQuery: Bool)
-        /// - Parameter awaitsReply: whether the queue is completable.
+        /// Sends a message to a queue. If `awaitsReply` is `true`, the tool also waits for the message's
+        /// reply.
         case send(queue: String, awaitsReply: Bool)
         case startRun
         case awaitRun
     }
 
-    /// The default wait, which is shorter than the 30 or 60 second timeout of common clients.
+    /// The default time for which a tool call waits, in seconds. It is shorter than the 30- or 60-second
+    /// timeout of common MCP clients.
     package static let waitSecondsDefault: UInt64 = 20
     package static let waitSecondsMax: UInt64 = 300
 
@@ -22,10 +24,14 @@ package struct MCPTool: Sendable {
     private let inputSchema: [UInt8]?
     private let outputSchema: [UInt8]?
 
+    /// Creates a tool for one operation of an actor kind.
+    ///
     /// - Parameters:
-    ///   - summary: the author's description, which precedes the generated one.
-    ///   - input: the JSON Schema of the input; nil if there is none.
-    ///   - output: the JSON Schema of an action's output; nil if there is none.
+    ///   - kind: The actor kind.
+    ///   - operation: The operation that the tool performs.
+    ///   - summary: The author's description, which precedes the generated description.
+    ///   - input: The JSON Schema of the input, or `nil` if there is no input.
+    ///   - output: The JSON Schema of an action's output, or `nil` if there is no output.
     package init(
         kind: ActorKind, _ operation: Operation, summary: String? = nil, input: [UInt8]? = nil,
         output: [UInt8]? = nil
@@ -64,7 +70,7 @@ package struct MCPTool: Sendable {
 
     // MARK: Definition
 
-    /// The arguments in addition to `input`, with their schemas.
+    /// The names and JSON schemas of the tool's arguments other than `input`.
     private var options: [(name: String, schema: String)] {
         let key = """
             {"description":"Identifies the actor. Use an array for a key with several parts.",\

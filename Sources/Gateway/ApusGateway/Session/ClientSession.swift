@@ -130,7 +130,7 @@ package struct ClientSession: Sendable {
         return true
     }
 
-    /// The host's token for the request `id`.
+    /// Returns the token with which request `id` can be abandoned, or `nil` if the request is not pending.
     package func token(of id: UInt64) -> RequestToken? { inFlight.token(of: id) }
 
     /// Records the host's token for a submitted request.

@@ -66,7 +66,8 @@ package struct ConnectionDeadlines: Sendable {
         since = now
     }
 
-    /// An upgrade restarts the handshake deadline, for `hello`.
+    /// Restarts the handshake deadline after a WebSocket upgrade, so that the client has time to send
+    /// `hello`.
     package mutating func upgraded(now: Duration) {
         activity = .handshake
         since = now
@@ -82,7 +83,7 @@ package struct ConnectionDeadlines: Sendable {
         if writePendingSince != nil { writePendingSince = now }
     }
 
-    /// When to check next.
+    /// The earliest deadline, at which the caller must call `check(now:)`.
     package var next: Duration {
         let moment = since + limit
         guard let writePendingSince else { return moment }

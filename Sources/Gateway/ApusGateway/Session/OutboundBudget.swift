@@ -1,7 +1,8 @@
 /// Tracks a connection's output that has not been written to the socket yet.
 ///
-/// At the limit, the connection stops reading requests, which bounds replies. Events have no such
-/// backpressure, so an event closes the connection (A42).
+/// When the budget is full, the connection stops reading requests, which limits the number of replies. Events
+/// cannot be slowed down in this way, so an event that arrives while the budget is full closes the connection
+/// (A42).
 package struct OutboundBudget: Sendable {
     private let limits: SessionLimits
     package private(set) var pendingBytes = 0

@@ -1,9 +1,9 @@
 import ApusProtocol
 
-/// The streamed replies of one WebSocket connection. It holds each value until the client has credit for it.
+/// Buffers the streamed replies of one WebSocket connection until the client grants credit for their values.
 ///
-/// The queues are bounded because a producer gets its own credit back only when a value leaves this table.
-/// Streams take turns, so a stream without credit or with many values delays no other stream.
+/// The buffers are bounded because a producer regains credit only when one of its values is sent. Streams are
+/// served round-robin, so a blocked or busy stream does not delay the others.
 package struct OutboundStreams: Sendable {
     /// A frame that is ready to be sent.
     package enum Output: Hashable, Sendable {
@@ -25,7 +25,6 @@ package struct OutboundStreams: Sendable {
 
     private var streams: [UInt64: Stream] = [:]
     private var ready: ArraySlice<UInt64> = []
-    /// The number of open streams.
     package private(set) var openCount = 0
 
     package init() {}
@@ -75,7 +74,7 @@ package struct OutboundStreams: Sendable {
             guard streams[id]?.isReady == true else { continue }
             if let value = streams[id]?.values.popFirst() {
                 streams[id]?.credit -= 1
-                // An empty slice would keep the sent values in memory.
+                // Release the storage, because an empty slice still retains the values that were sent.
                 if streams[id]?.values.isEmpty == true { streams[id]?.values = [] }
                 schedule(id)
                 return .value(id: id, value.frame, cost: value.cost)

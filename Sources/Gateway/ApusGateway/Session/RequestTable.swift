@@ -6,7 +6,7 @@ import ApusProtocol
 /// because their completion may depend on a later frame from the same client.
 struct RequestTable: Sendable {
     struct Entry: Sendable {
-        /// nil until the host has accepted the request.
+        /// The token with which the request can be abandoned, or `nil` until the request has been submitted.
         var token: RequestToken?
         var bytes: Int
     }

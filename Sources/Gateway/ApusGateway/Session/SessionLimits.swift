@@ -29,7 +29,7 @@ package struct SessionLimits: Hashable, Sendable {
 /// A WebSocket close code (RFC 6455 section 7.4.1) and its reason text.
 package struct CloseReason: Hashable, Sendable, CustomStringConvertible {
     package var code: UInt16
-    /// At most 123 bytes, the capacity of a close frame.
+    /// The reason text. It is limited to 123 bytes, so that it fits in a close frame.
     package var text: String
 
     package init(code: UInt16, text: String) {

@@ -23,7 +23,7 @@ package struct SubscriptionTable: Sendable {
 
     private struct Subscription {
         var request: SubscriptionRequest
-        /// `nil` while the subscription is paused.
+        /// The ID that the `ActorService` assigned to the subscription, or `nil` while it is paused.
         var host: SubscriptionID?
     }
 
@@ -42,7 +42,7 @@ package struct SubscriptionTable: Sendable {
 
     package var count: Int { subscriptions.count }
     package func contains(_ id: UInt64) -> Bool { subscriptions[id] != nil }
-    /// The host's IDs of the active subscriptions.
+    /// The IDs that the `ActorService` assigned to the subscriptions that are not paused.
     package var activeHostIDs: [SubscriptionID] { subscriptions.values.compactMap(\.host) }
 
     package mutating func subscribed(_ request: SubscriptionRequest, as subscription: SubscriptionID) {

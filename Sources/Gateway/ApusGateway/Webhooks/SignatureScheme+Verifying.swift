@@ -49,7 +49,8 @@ extension SignatureScheme {
     }
 
     private func hasEd25519Signature(_ claimed: SignatureHeaders, of body: [UInt8]) -> Bool {
-        // Each attempt hashes the whole body, so an unauthenticated client gets only a few.
+        // Check at most four signatures, because each check hashes the whole body and the client is not
+        // authenticated yet.
         claimed.ed25519Signatures.prefix(4).compactMap { Self.decoded($0[...]) }.contains { signature in
             publicKeys.contains { $0.isValid(signature: signature, of: Array(claimed.prefix.utf8) + body) }
         }
@@ -89,7 +90,8 @@ extension SignatureScheme {
         return try? Array(JSONEncoder().encode(members))
     }
 
-    /// The start of the header names of Slack and Zoom, whose signatures are otherwise the same.
+    /// The header name prefix for Slack or Zoom. Apart from this prefix, their signature schemes are
+    /// identical.
     private var vendor: String { if case .slack = format { "X-Slack" } else { "X-Zm" } }
 
     /// The headers with which the provider would sign a body, for tests.

@@ -93,7 +93,8 @@ extension HTTPAnswer {
         self.init(status: HTTPResponseStatus(statusCode: response.status), body: response.body)
         type = response.headers.first { $0.name == "content-type" }?.value ?? "text/plain"
         headers = response.headers.filter { $0.name != "content-type" }.map { ($0.name, $0.value) }
-        // A verification response repeats text from the URL, and the inspector shares this origin.
+        // Disable content sniffing, because a verification response echoes text from the URL and shares its
+        // origin with the inspector.
         headers.append(("x-content-type-options", "nosniff"))
     }
 }

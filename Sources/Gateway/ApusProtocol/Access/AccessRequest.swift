@@ -20,19 +20,22 @@ public struct AccessRequest: Hashable, Sendable {
         /// Reads the actor's state, history, changes or database.
         case read
 
-        /// Sends an HTTP request to `onRequest`. It is a reserved action, so that existing `switch`
-        /// statements stay exhaustive; match it before `.action`.
+        /// Sends an HTTP request to `onRequest`. This value is an `.action` with a reserved name, so match it
+        /// before `.action` in a `switch` statement.
         public static let httpRequest = action("@request")
-        /// Opens or closes a connection, or sends a signal through it. Match it before `.action`.
+        /// Opens or closes a connection, or sends a signal through it. This value is an `.action` with a
+        /// reserved name, so match it before `.action` in a `switch` statement.
         public static let connect = action("@connect")
-        /// Cancels the run with a token that has the `cancel` scope. Match it before `.action`.
+        /// Cancels the run with a token that has the `cancel` scope. This value is an `.action` with a
+        /// reserved name, so match it before `.action` in a `switch` statement.
         public static let cancelRun = action("@cancel")
         /// Uploads a blob. Match it before `.action`.
         public static let upload: Self = action("@upload")
         /// Downloads a blob. Match it before `.action`.
         public static let download: Self = action("@download")
 
-        /// The name in a JWT's list of operations.
+        /// The name that identifies this operation in a JWT's list of allowed operations, such as
+        /// `action:add`.
         package var permission: String {
             switch self {
             case .create: "create"

@@ -6,7 +6,7 @@ package struct AccessTable: Hashable, Sendable {
     package static let grantsMax = 4096
     static let formatVersion: UInt8 = 1
 
-    /// Sorted by digest.
+    /// The grants, sorted by digest for binary search.
     package private(set) var grants: [AccessGrant] = []
 
     package init() {}

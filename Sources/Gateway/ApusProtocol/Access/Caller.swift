@@ -67,7 +67,8 @@ public struct Caller: Hashable, Sendable {
         (claims, operations) = (token.claims, token.operations)
     }
 
-    /// Whether the token's list of operations, if it has one, includes an operation of the `call` scope.
+    /// Returns whether the token allows `operation`, which belongs to the `call` scope. A token without a
+    /// list of operations allows all of them.
     package func mayCall(_ operation: AccessRequest.Operation?) -> Bool {
         guard let operations else { return true }
         guard let name = operation?.permission else { return false }

@@ -9,7 +9,7 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
     static let bytesMax = 512
 
     package let description: String
-    /// For each part, the literals between its asterisks.
+    /// The parsed pattern: for each key part, the literal byte strings between its `*` wildcards.
     private let parts: [[[UInt8]]]
 
     /// Parses a pattern. Returns `nil` if it is empty, is too long or has an invalid escape.
@@ -73,7 +73,8 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
         return zip(parts, key.parts).allSatisfy { Self.matches(Array($1.utf8)[...], $0) }
     }
 
-    /// `literals` must not be empty. The first and the last are anchored to the ends of the text.
+    /// Returns whether `text` consists of `literals` in order, with any bytes between them. The first literal
+    /// must be a prefix of the text, and the last must be a suffix.
     private static func matches(_ text: ArraySlice<UInt8>, _ literals: [[UInt8]]) -> Bool {
         guard let first = literals.first, let last = literals.last else { return false }
         guard literals.count > 1 else { return text.elementsEqual(first) }

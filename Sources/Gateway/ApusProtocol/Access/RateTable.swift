@@ -5,7 +5,8 @@
 package struct RateTable<Key: Hashable & Sendable>: Sendable {
     private static var second: UInt64 { 1_000_000_000 }
 
-    /// Bounds memory use. If this many keys are active within one second, all limits are reset.
+    /// The maximum number of tracked keys, which bounds memory use. If this many keys are active within one
+    /// second, all limits are reset.
     let entriesMax: Int
     /// The theoretical arrival time of each key's next request, in nanoseconds.
     private var expected: [Key: UInt64] = [:]

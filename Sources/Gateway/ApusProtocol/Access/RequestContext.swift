@@ -47,7 +47,7 @@ public struct ConnectionID: RawRepresentable, Hashable, Sendable, CustomStringCo
 
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    /// 16 hexadecimal digits.
+    /// The ID as 16 hexadecimal digits.
     public var description: String { rawValue.hexadecimal(digits: 16) }
 }
 

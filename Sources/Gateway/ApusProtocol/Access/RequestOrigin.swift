@@ -5,7 +5,8 @@ import ApusBase
 /// An actor's trace is not wrapped in a `RequestContext`, because user code assumes that any request with a
 /// context came from a client.
 package struct RequestOrigin: Hashable, Sendable {
-    /// The first byte of an origin without a client. No `RequestContext` begins with it.
+    /// The marker byte that starts the encoding of an origin that has only a trace. An encoded
+    /// `RequestContext` never starts with this byte.
     private static let traceOnly: UInt8 = 0x80
 
     package private(set) var client: RequestContext?
@@ -21,7 +22,7 @@ package struct RequestOrigin: Hashable, Sendable {
         set { if client == nil { actorTrace = newValue } else { client?.trace = newValue } }
     }
 
-    /// Returns `nil` if there is neither a client nor a trace.
+    /// Encodes the origin. Returns `nil` if it has neither a client nor a trace.
     package func encoded() -> [UInt8]? { client?.encoded() ?? actorTrace?.encoded(after: Self.traceOnly) }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> RequestOrigin {
@@ -33,7 +34,7 @@ package struct RequestOrigin: Hashable, Sendable {
 extension TraceContext {
     private static let itemVersion: UInt8 = 1
 
-    /// Encodes the trace for storage with the actor that it created, or with an outgoing message.
+    /// Encodes the trace context for storage with a newly created actor or with an outgoing message.
     package func encodedItem() -> [UInt8] { encoded(after: Self.itemVersion) }
 
     package static func decodeItem(_ bytes: [UInt8]) throws(WireError) -> TraceContext {

@@ -4,7 +4,8 @@ package struct VerifiedJWT: Sendable {
     package static let lifetimeMax = Duration.seconds(31 * 86_400)
     /// How far an issuer's clock may be ahead of the node's.
     package static let clockSkewMax: Duration = .seconds(60)
-    /// Large enough for the 200 group IDs that Microsoft Entra puts into a token.
+    /// The maximum size of a JWT in bytes. It allows for the 200 group IDs that Microsoft Entra can include
+    /// in a token.
     package static let bytesMax: Int = 16 << 10
     package static let subjectBytesMax = 255
 

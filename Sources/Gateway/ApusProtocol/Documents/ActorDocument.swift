@@ -17,7 +17,8 @@ package struct ActorDocument: WireDocument {
     package var queues: [String: Int] = [:]
     package var undelivered: JSONValue?
     package var schedules: [ScheduleDocument]?
-    /// The limits for which steps wait. The gateway expects this member last.
+    /// The limits for which the run's steps are waiting. This must remain the last property, because
+    /// `LimitHolders` detects it at the end of the JSON.
     package var limits: [JSONValue]?
     package init() {}
 }
@@ -69,7 +70,8 @@ package struct StrikeDocument: WireDocument {
     package init() {}
 }
 
-/// An error. That of a branch has a path, and that of an attempt has times.
+/// An error in a run. `path` is set for a failed branch, and `startedAt` and `endedAt` are set for a failed
+/// attempt.
 package struct FailureDocument: WireDocument {
     package var path: String?
     package var type: String = ""

@@ -71,7 +71,8 @@ private final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
     let codingPath: [any CodingKey] = []
     let userInfo: [CodingUserInfoKey: Any] = [:]
 
-    /// A frame or a list adds two levels around a document.
+    /// Creates an encoder for a value at nesting level `depth`. Two more levels are reserved for the frame or
+    /// list that encloses the document.
     init(depth: Int) { outerDepth = depth + 2 }
 
     func write<Value: Encodable>(_ value: Value) {

@@ -36,7 +36,7 @@ extension Collection {
 }
 
 extension Bool {
-    /// `true`, or else `nil`, which omits the flag from a document.
+    /// `true` if the value is true, and `nil` otherwise. Use it to omit a false flag from a document.
     package var ifTrue: Bool? { self ? true : nil }
 }
 

@@ -24,7 +24,8 @@ package struct CommandCondition: Hashable, Sendable {
         guard query == nil || filter != nil else {
             throw ActorError.validation("ifMatch must be a filter such as status=failed", field: "ifMatch")
         }
-        // An ignored condition would change an actor that the caller meant to protect.
+        // Reject unknown conditions, because ignoring one could change an actor that the caller meant to
+        // exclude.
         let known = ["ifRun", "ifMatch", "ifStatus"]
         if let name = try arguments.members().keys.filter({ $0.hasPrefix("if") && !known.contains($0) }).min()
         {

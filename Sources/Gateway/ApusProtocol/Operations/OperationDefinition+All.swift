@@ -39,7 +39,8 @@ extension OperationDefinition {
         activation: .creates, repetition: .needsIdentity, needsCode: true, label: "send"
     ) { try MessageMembers.operation($0) }
 
-    /// The gateway adds the headers, and the body, which need not be JSON.
+    /// The operation that passes an HTTP request to `onRequest`. Its parser reads only the method and target;
+    /// the gateway adds the headers and the body.
     package static let request: OperationDefinition = .init(
         "http", "ANY /request", "Pass an HTTP request to `onRequest`", scope: .call, activation: .creates,
         repetition: .needsIdentity, reply: .streamed, needsCode: true, label: "request"

@@ -15,7 +15,7 @@ extension ActorFilter {
         guard value.utf8.count <= Self.textBytesMax else {
             throw .validation("a filter value can have at most \(Self.textBytesMax) bytes", field: "filter")
         }
-        // An unset variable in a script must not select more actors.
+        // Reject empty values, so that an unset variable in a script cannot widen the selection.
         if value.trimmed.isEmpty, Self.parameterNames.contains(name) {
             throw .validation("\(name): expected a value that is not empty", field: name)
         }

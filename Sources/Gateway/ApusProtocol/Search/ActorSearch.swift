@@ -123,7 +123,8 @@ package struct ActorSearch: Hashable, Sendable {
 
     // MARK: Between nodes
 
-    /// Converts between `missing` and the empty values that nodes of all releases exchange in its place.
+    /// Translates `missing=step` and `missing=errorType` to and from the legacy forms `step=` and
+    /// `errorType=`, which nodes of every release understand.
     private static func swappingMissing(in query: String) -> String {
         let pairs: [Substring] = ["step=", "missing=step", "errorType=", "missing=errorType"]
         return query.split(separator: "&").map { pairs.firstIndex(of: $0).map { pairs[$0 ^ 1] } ?? $0 }

@@ -29,7 +29,7 @@ public struct AttributeCondition: Hashable, Sendable {
         (self.name, self.comparison, self.text) = (name, comparison, text)
     }
 
-    /// Attribute names follow the rules for the names of kinds.
+    /// Returns whether `name` is a valid attribute name. The rules are the same as for kind names.
     package static func isValid(name: String) -> Bool { (try? ActorKind(name)) != nil }
 
     /// Reads the parameter `attr.NAME` or `attr.NAME.COMPARISON`, without its `attr.`.

@@ -10,7 +10,7 @@ package struct RouteTable {
     private(set) var addresses: [NodeID: NodeAddress] = [:]
     /// The nodes that are up.
     private(set) var members: Set<NodeID> = []
-    /// Indexed by partition.
+    /// The ownership entries, indexed by partition number.
     private var entries: [RoutingMap.Entry]
     /// Whether plain-text addresses are ignored, so that no token is sent without encryption.
     private let requiresTLS: Bool

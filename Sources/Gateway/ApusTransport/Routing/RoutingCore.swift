@@ -89,10 +89,11 @@ package struct RoutingCore {
     /// Whether stale redirects are ignored (A60). Only the simulator disables this, to show that it is
     /// needed.
     package var comparesEpochs = true
-    /// Seeded, so that simulations are deterministic.
+    /// The random number generator. It is seeded so that simulations are deterministic.
     var random: SplitMix64
 
-    /// `seeds` must not be empty.
+    /// Creates the state machine. `seeds` lists the configured node addresses and must not be empty. `seed`
+    /// initializes the random number generator.
     package init(session: SessionID, seeds: [NodeAddress], settings: Settings = Settings(), seed: UInt64) {
         ledger = RequestLedger(session: session)
         self.settings = settings

@@ -12,7 +12,7 @@ final class BaseBackups: Sendable {
 
     init(_ backup: ContinuousBackup) { self.backup = backup }
 
-    /// Nil while the round is running.
+    /// Whether every partition was backed up without an error, or `nil` while the round is running.
     var succeeded: Bool? { state.withLock { $0.succeeded } }
 
     /// Removes the entries whose new base backups are durable.
@@ -39,7 +39,7 @@ final class BaseBackups: Sendable {
         state.withLock { $0.succeeded = failure == nil }
     }
 
-    /// Returns nil if the node no longer owns the partition.
+    /// Creates a base backup of one partition. Returns `nil` if the node no longer owns the partition.
     private func copy(
         _ partition: Int, after previous: Generation.Base?, _ existing: [String: StoredFile]
     ) async throws -> Generation.Base? {
