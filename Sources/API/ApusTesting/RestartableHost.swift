@@ -62,7 +62,7 @@ final class RestartableHost: ActorService {
         let host = Self.host(definitions, store, clock, settings, logger, faults, incarnation: 0)
         state = Mutex(
             State(instance: HostInstance(number: 0, store: store, host: host), definitions: definitions))
-        clock.onAdvance { [weak self] in self?.instance.host.clockMoved() }
+        clock.onAdvance { [weak self] in self?.instance.host.clockDidAdvance() }
         watch(instance)
     }
 

@@ -67,7 +67,7 @@ final class SharedHosts: ActorService {
         carrier.owners.withLock { $0.find = { [weak self] partition in self?.host(of: partition) } }
         for node in 0..<count { run(node, owners.indices.filter { owners[$0] == node }, Epoch(rawValue: 1)) }
         clock.onAdvance { [weak self] in
-            for host in self?.hosts ?? [] { host.clockMoved() }
+            for host in self?.hosts ?? [] { host.clockDidAdvance() }
         }
     }
 

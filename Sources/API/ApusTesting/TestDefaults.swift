@@ -18,7 +18,7 @@ extension HostSettings {
     /// Settings with one shard and no real-time delays.
     static var forTests: HostSettings {
         var settings = HostSettings(shards: 1, stepStopTimeout: .zero)
-        settings.observingPause = .zero
+        settings.observerThrottleInterval = .zero
         settings.replayAudit = ReplayAuditSink.report
         settings.isFirstProgram = true
         return settings

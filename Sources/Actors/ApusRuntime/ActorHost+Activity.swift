@@ -52,7 +52,7 @@ extension Shard {
         activity.busiest = busy.map { "\($0.address)" }
         activity.next = timers.next()
         let isDue = min(activity.next ?? .max, partitions.sweeps.due) <= time.clock.reading().wall.rawValue
-        let isStarting = partitions.startsLeft.load(ordering: .relaxed) > 0
+        let isStarting = partitions.pendingStartCount.load(ordering: .relaxed) > 0
         activity.isBusy =
             busy != nil || isDue || isStarting || partitions.hasUnprocessedWork
             || partitions.values.contains { $0.dispatcher.isBusy || $0.sweeper.isStepping }

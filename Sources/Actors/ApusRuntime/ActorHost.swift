@@ -93,7 +93,7 @@ package final class ActorHost: ActorService {
         store.start(
             onEvents: { events in
                 for case .lead(let partition, _, _) in events {
-                    shards[Int(partition.rawValue) % shards.count].partitions.startsLeft.add(
+                    shards[Int(partition.rawValue) % shards.count].partitions.pendingStartCount.add(
                         1, ordering: .relaxed)
                 }
                 Self.dispatchByShard(events, shards, \.partition) { shard, events in
@@ -136,10 +136,10 @@ package final class ActorHost: ActorService {
     }
 
     /// Whether partition takeovers, or wakes of actors that were due at startup, are still pending.
-    package var isStarting: Bool { shards.contains { $0.partitions.startsLeft.load(ordering: .relaxed) > 0 } }
+    package var isStarting: Bool { shards.contains { $0.partitions.pendingStartCount.load(ordering: .relaxed) > 0 } }
 
     /// Makes the shards check their timers after a test has advanced the clock.
-    package func clockMoved() {
+    package func clockDidAdvance() {
         for shard in shards { shard.executor.nudge() }
     }
 

@@ -46,7 +46,7 @@ package struct HostSettings: Sendable {
     /// Whether the host changes the process-wide settings of the memory allocator.
     package var tunesAllocator = true
     /// The minimum interval between change notifications for an observed actor.
-    package var observingPause: Duration = .milliseconds(100)
+    package var observerThrottleInterval: Duration = .milliseconds(100)
     /// The number of database pages per record in a large migration or import. A change is split into several
     /// records only if it has more than eight times this many pages.
     package var stagedPagesPerRecord = 256

@@ -23,66 +23,66 @@ actor RunCountCache {
     /// A scrape waits for a new count only if the last one took less than this. Otherwise it gets old values.
     private static let waitLimit = Duration.seconds(1)
 
-    private var surveys: [PartitionID: PartitionCounts] = [:]
+    private var countsByPartition: [PartitionID: PartitionCounts] = [:]
     private var cost = Duration.zero
     private var validUntil = ContinuousClock.now
-    private var counting: Task<Void, Never>?
+    private var refreshTask: Task<Void, Never>?
 
     func metrics(
         of partitions: [PartitionID], in store: any HostStore, kinds: [String: any ActorKindDefinition],
         at now: Timestamp
     ) async -> [NodeMetric] {
-        if counting == nil, validUntil <= .now {
-            counting = Task { [known = surveys] in
+        if refreshTask == nil, validUntil <= .now {
+            refreshTask = Task { [known = countsByPartition] in
                 let began = ContinuousClock.now
                 let found = try? await Thread.run(name: "apus-census") {
                     // Skip unreadable partitions. Requests to their actors report the error.
                     partitions.reduce(into: [PartitionID: PartitionCounts]()) {
-                        $0[$1] = try? Self.survey($1, store, kinds, known[$1])
+                        $0[$1] = try? Self.partitionCounts($1, store, kinds, known[$1])
                     }
                 }
-                (surveys, cost) = (found ?? [:], .now - began)
-                (validUntil, counting) = (.now + cost * Self.cacheDurationFactor, nil)
+                (countsByPartition, cost) = (found ?? [:], .now - began)
+                (validUntil, refreshTask) = (.now + cost * Self.cacheDurationFactor, nil)
             }
         }
-        if cost < Self.waitLimit { await counting?.value }
+        if cost < Self.waitLimit { await refreshTask?.value }
         return gauges(at: now.rawValue)
     }
 
-    private static func survey(
+    private static func partitionCounts(
         _ partition: PartitionID, _ store: any HostStore, _ kinds: [String: any ActorKindDefinition],
         _ last: PartitionCounts?
     ) throws(StoreError) -> PartitionCounts {
-        var survey = PartitionCounts(position: store.appliedPosition(of: partition))
-        if let last, last.position == survey.position { return last }
+        var partitionCounts = PartitionCounts(position: store.appliedPosition(of: partition))
+        if let last, last.position == partitionCounts.position { return last }
         let index = try store.index(of: partition)
-        survey.runs = try index.counts(with: []).counts.statuses
-        for kind in survey.runs.keys {
+        partitionCounts.runs = try index.counts(with: []).counts.statuses
+        for kind in partitionCounts.runs.keys {
             for reason in AttentionReason.allCases {
                 let count = try AttentionFilter(reason: reason, kinds: kinds).actors(of: kind, in: index)
                     .count
-                if count > 0 { survey.attention[kind, default: [:]][reason.rawValue] = Double(count) }
+                if count > 0 { partitionCounts.attention[kind, default: [:]][reason.rawValue] = Double(count) }
             }
             try index.forEachMessage(of: kind) { _, bytes in
                 guard let message = try? QueuedMessage.decode(bytes) else { return }
-                let known = survey.oldestMessages[kind]?[message.queue] ?? .max
-                survey.oldestMessages[kind, default: [:]][message.queue] = min(
+                let known = partitionCounts.oldestMessages[kind]?[message.queue] ?? .max
+                partitionCounts.oldestMessages[kind, default: [:]][message.queue] = min(
                     known, max(message.enqueuedAt, message.visibleAt))
             }
         }
-        return survey
+        return partitionCounts
     }
 
     private func gauges(at now: UInt64) -> [NodeMetric] {
         var runs: [String: [String: Double]] = [:]
         var ages: [String: [String: Double]] = [:]
         var attention: [String: [String: Double]] = [:]
-        for survey in surveys.values {
-            attention.merge(survey.attention) { $0.merging($1, uniquingKeysWith: +) }
-            for (kind, counts) in survey.runs {
+        for partitionCounts in countsByPartition.values {
+            attention.merge(partitionCounts.attention) { $0.merging($1, uniquingKeysWith: +) }
+            for (kind, counts) in partitionCounts.runs {
                 runs[kind, default: [:]].merge(counts.mapValues(Double.init), uniquingKeysWith: +)
             }
-            for (kind, times) in survey.oldestMessages {
+            for (kind, times) in partitionCounts.oldestMessages {
                 let own = times.mapValues { Double(now - min(now, $0)) / 1e6 }
                 ages[kind, default: [:]].merge(own, uniquingKeysWith: max)
             }

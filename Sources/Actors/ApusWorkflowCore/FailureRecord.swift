@@ -74,14 +74,14 @@ extension FailureRecord {
     }
 
     /// Writes the failure, followed by its value if it has one.
-    func writeWhole(to writer: inout ByteWriter) {
+    func writeWithValue(to writer: inout ByteWriter) {
         write(to: &writer)
         guard let value else { return }
         writer.string(value.type)
         writer.blob(value.json)
     }
 
-    static func readWhole(_ reader: inout ByteReader) throws(WireError) -> FailureRecord {
+    static func readWithValue(_ reader: inout ByteReader) throws(WireError) -> FailureRecord {
         var failure = try read(&reader)
         let type = try reader.string()
         failure.value = ErrorValue(type: type, json: try reader.blob())

@@ -64,7 +64,7 @@ extension WorkflowCore {
         guard items[Int(fork.index)].children.isEmpty else { return nil }
         let entry = HistoryEntry(
             sequence: nextSequence, path: HistoryPath(path(of: fork).components + [Self.itemsComponent]),
-            recordedAt: passedAt(in: branch(of: fork)), operation: .items(fanOut))
+            recordedAt: replayTime(in: branch(of: fork)), operation: .items(fanOut))
         restore(entry)
         return entry
     }

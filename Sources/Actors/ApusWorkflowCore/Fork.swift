@@ -16,8 +16,8 @@ package struct Fork: Sendable {
 
     let rule: Rule
     private let limit: Int
-    private var begun = 0
-    private var settled = 0
+    private var startedCount = 0
+    private var finishedCount = 0
     /// The outcome of each branch, or nil if it is running or has not started.
     package private(set) var outcomes: [BranchOutcome?]
 
@@ -29,14 +29,14 @@ package struct Fork: Sendable {
     }
 
     /// The number of branches that have started but not finished.
-    package var running: Int { begun - settled }
+    package var running: Int { startedCount - finishedCount }
 
     package mutating func begin() -> [Effect] { next() }
 
     /// Records the outcome of a branch that returned or threw.
     package mutating func settle(_ branch: Int, _ outcome: BranchOutcome) -> [Effect] {
         outcomes[branch] = outcome
-        settled += 1
+        finishedCount += 1
         switch (rule, outcome) {
         case (.first, .completed), (.all(failFast: true), .failed): return [.end]
         default: return next()
@@ -44,11 +44,11 @@ package struct Fork: Sendable {
     }
 
     private mutating func next() -> [Effect] {
-        guard settled < outcomes.count else { return [.end] }
+        guard finishedCount < outcomes.count else { return [.end] }
         var effects: [Effect] = []
-        while begun < outcomes.count, running < limit {
-            effects.append(.begin(begun))
-            begun += 1
+        while startedCount < outcomes.count, running < limit {
+            effects.append(.begin(startedCount))
+            startedCount += 1
         }
         return effects
     }

@@ -273,7 +273,7 @@ extension HistoryOperation {
             writer.blob(value)
         case .turn(.failed(let failure)):
             writer.byte(failure.value == nil ? 1 : 2)
-            failure.writeWhole(to: &writer)
+            failure.writeWithValue(to: &writer)
         case .sleep(let until, let done):
             writer.varint(until)
             writer.bool(done)
@@ -330,7 +330,7 @@ extension HistoryOperation {
             switch try reader.byte() {
             case 0: return .turn(.completed(value: try reader.blob()))
             case 1: return .turn(.failed(try FailureRecord.read(&reader)))
-            case 2 where version > 7: return .turn(.failed(try FailureRecord.readWhole(&reader)))
+            case 2 where version > 7: return .turn(.failed(try FailureRecord.readWithValue(&reader)))
             case let tag: throw .unknown(what: "turn state", value: UInt64(tag))
             }
         case .sleep:
@@ -402,7 +402,7 @@ extension HistoryOperation {
             state = .failed(failure, timedOut: try reader.bool())
         case 3: state = .started
         case 5 where version > 7:
-            let failure = try FailureRecord.readWhole(&reader)
+            let failure = try FailureRecord.readWithValue(&reader)
             state = .failed(failure, timedOut: try reader.bool())
         case 4 where version > 5:
             let value = try reader.blob()
@@ -426,7 +426,7 @@ extension StepState {
             if version > 3 { writer.varint(interruptions) }
         case .failed(let failure, let timedOut):
             writer.byte(failure.value == nil ? 2 : 5)
-            failure.writeWhole(to: &writer)
+            failure.writeWithValue(to: &writer)
             writer.bool(timedOut)
         case .uncommitted(let value, let failure):
             writer.byte(4)

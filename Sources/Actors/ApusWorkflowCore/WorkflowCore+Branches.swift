@@ -3,7 +3,7 @@ extension WorkflowCore {
     /// The replay state of a branch, or of the run's top-level code.
     struct Progress: Sendable {
         /// The time of the last entry that the code has passed, in microseconds since 1970.
-        var passedAt: UInt64
+        var replayTime: UInt64
         var inputDigest = InputDigest.empty
         /// The number of consecutive crashes without progress (W13).
         var crashes: UInt64 = 0
@@ -76,7 +76,7 @@ extension WorkflowCore {
 
     /// Returns the time of the last entry that a branch has passed. This is the value of `workflow.now`, and
     /// is the same in every replay (W8).
-    package func passedAt(in branch: Node = .root) -> UInt64 { progress(of: branch.index).passedAt }
+    package func replayTime(in branch: Node = .root) -> UInt64 { progress(of: branch.index).replayTime }
 
     /// Returns a scope and the unfinished scopes nested in it.
     package func openScopes(in scope: Node) -> [Node] {
@@ -95,7 +95,7 @@ extension WorkflowCore {
     // MARK: Replay-only mode
 
     /// Restricts the top-level code to replaying recorded operations.
-    package mutating func replayOnly() { trunk.isReplayOnly = true }
+    package mutating func replayOnly() { rootProgress.isReplayOnly = true }
 
     /// Returns whether the code may proceed with an operation. In replay-only mode, new and unfinished
     /// operations are not allowed.
@@ -118,7 +118,7 @@ extension WorkflowCore {
     // MARK: Crashes
 
     /// Sets the number of consecutive crashes that have interrupted the run.
-    package mutating func noteCrashes(_ count: UInt64) { trunk.crashes = count }
+    package mutating func noteCrashes(_ count: UInt64) { rootProgress.crashes = count }
 
     /// Returns the crash count of a node's branch. A crash cannot be attributed to one branch, so it counts
     /// for all of them.
@@ -126,7 +126,7 @@ extension WorkflowCore {
 
     /// Whether the replay has yet to reach an operation that a crash may have interrupted.
     package var hasUncountedCrash: Bool {
-        trunk.crashes > 0 || branches.values.contains { $0.crashes > 0 }
+        rootProgress.crashes > 0 || branches.values.contains { $0.crashes > 0 }
     }
 
     /// Clears the crash count of a branch that has returned, because the crash happened elsewhere.
@@ -155,7 +155,7 @@ extension WorkflowCore {
             branches[branch]?.crashes = 0
             branch = items[Int(items[Int(branch)].parent)].branch
         }
-        trunk.crashes = 0
+        rootProgress.crashes = 0
     }
 
     // MARK: Progress
@@ -178,13 +178,13 @@ extension WorkflowCore {
     mutating func pass(_ time: UInt64, at index: Int32) {
         let branch = items[Int(index)].branch
         if branch == 0 {
-            trunk.passedAt = max(trunk.passedAt, time)
+            rootProgress.replayTime = max(rootProgress.replayTime, time)
         } else if let progress = branches[branch] {
-            branches[branch]?.passedAt = max(progress.passedAt, time)
+            branches[branch]?.replayTime = max(progress.replayTime, time)
         }
     }
 
     func progress(of branch: Int32) -> Progress {
-        branch == 0 ? trunk : branches[branch] ?? Progress(passedAt: trunk.passedAt)
+        branch == 0 ? rootProgress : branches[branch] ?? Progress(replayTime: rootProgress.replayTime)
     }
 }

@@ -17,9 +17,9 @@ package struct RunRewind: Hashable, Sendable {
 package enum RewindRejection: Error, Hashable, Sendable, CustomStringConvertible {
     case notFound(String, known: [HistoryPath])
     /// The iteration's initial state is no longer recorded.
-    case iterationOver(HistoryPath, loop: HistoryPath)
+    case iterationFinished(HistoryPath, loop: HistoryPath)
     /// The join or race cancelled some branches, whose messages may have been delivered elsewhere.
-    case branchesOver(HistoryPath, fork: HistoryPath)
+    case branchesCancelled(HistoryPath, fork: HistoryPath)
     /// A step before the target was compensated.
     case undone(HistoryPath)
 
@@ -28,12 +28,12 @@ package enum RewindRejection: Error, Hashable, Sendable, CustomStringConvertible
         case .notFound(let name, let known):
             "the history has no operation \"\(name)\"; the most recent operations are "
                 + known.map { "\"\($0)\"" }.joined(separator: ", ")
-        case .iterationOver(let path, let loop):
+        case .iterationFinished(let path, let loop):
             """
             "\(path)" is in a finished iteration whose initial state is not recorded; rewind to an \
             operation in the last iteration, or to the start of loop "\(loop)"
             """
-        case .branchesOver(let path, let fork):
+        case .branchesCancelled(let path, let fork):
             """
             "\(path)" is in a finished join or race with abandoned branches; rewind to the start of \
             "\(fork)"
@@ -115,7 +115,7 @@ extension WorkflowCore {
         switch entry.operation {
         case .attempt, .join, .race:
             guard entry.operation.cancelledBranches.isEmpty else {
-                throw .branchesOver(rewind.target, fork: entry.path)
+                throw .branchesCancelled(rewind.target, fork: entry.path)
             }
             rewind.recovery.deleted.insert(entry.sequence)
         case .loop(let current, let state, let result):
@@ -130,7 +130,7 @@ extension WorkflowCore {
             if case .iteration(_, let recorded)? = items[Int(child)].entry?.operation {
                 start = recorded
             } else if !state.isEmpty || result != nil {
-                throw .iterationOver(rewind.target, loop: entry.path)
+                throw .iterationFinished(rewind.target, loop: entry.path)
             }
             let reopened = HistoryOperation.loop(iteration: number, state: start, result: nil)
             rewind.recovery.changed.append(

@@ -35,7 +35,7 @@ package struct WorkflowCore: Sendable {
     ]
     var free: [Int32] = []
     /// The progress of the top-level code.
-    var trunk: Progress
+    var rootProgress: Progress
     /// The progress of the branches started in the current execution, by node index.
     var branches: [Int32: Progress] = [:]
     var enteredBranchCount = 0
@@ -62,7 +62,7 @@ package struct WorkflowCore: Sendable {
     ///   - sequence: the first number that may be given to an entry.
     ///   - input: the digest of the run's input.
     package init(startedAt: UInt64, from sequence: UInt64 = 1, input: InputDigest = .empty) {
-        trunk = Progress(passedAt: startedAt, inputDigest: input)
+        rootProgress = Progress(replayTime: startedAt, inputDigest: input)
         nextSequence = max(1, sequence)
     }
 

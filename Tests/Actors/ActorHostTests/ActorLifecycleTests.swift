@@ -302,7 +302,7 @@ struct ActorLifecycleTests {
                 of: Lab(EffectLog(), options: ActorOptions(idle: .seconds(30)), Self.idle)),
             store: store, clock: clock, settings: HostSettings(shards: 1), logger: quietLogger()
         ) { _ in }
-        clock.onAdvance { host.clockMoved() }
+        clock.onAdvance { host.clockDidAdvance() }
         let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
         let receivedEvents = Mutex<[String]>([])
         let subscription = try host.subscribe(to: "changed", of: address) { event in

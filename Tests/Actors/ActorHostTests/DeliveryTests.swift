@@ -28,7 +28,7 @@ struct DeliveryTests {
                 settings: HostSettings(shards: 2, idleOverride: idle),
                 logger: quietLogger()
             ) { _ in }
-            clock.onAdvance { [host] in host.clockMoved() }
+            clock.onAdvance { [host] in host.clockDidAdvance() }
         }
 
         func take(_ partition: PartitionID, _ epoch: UInt64 = 1) {

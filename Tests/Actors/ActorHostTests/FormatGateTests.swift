@@ -13,7 +13,7 @@ import WorkflowTrials
     /// Checks the stored data against the limits of the decoders of release 0.1.
     private static func expectVersion1(_ node: HarnessNode<Warehouse>) {
         let store = node.store
-        #expect(store.namedSpaces.allSatisfy { $0.rawValue <= 10 })
+        #expect(store.usedSpaces.allSatisfy { $0.rawValue <= 10 })
         for partition in (0..<store.identity.ring.partitionCount).map({ PartitionID($0) }) {
             for actor in store.actors(in: partition, kind: nil, limit: .max, after: nil) {
                 #expect(actor.run?.first == 1)
@@ -137,7 +137,7 @@ import WorkflowTrials
                 node.store.formatVersion = .v2
                 try await node.until("the actor catches up automatically") {
                     node.clock.advance(by: .seconds(1))
-                    return node.store.namedSpaces.contains(migrates ? .page : .schedule)
+                    return node.store.usedSpaces.contains(migrates ? .page : .schedule)
                 }
                 #expect(try await node.call("ledger", "l", "add", "1") == (migrates ? "1" : "2"))
             }

@@ -31,12 +31,12 @@ struct HeldHost: Sendable {
         logger.logLevel = .critical
         address = try Self.address("a")
         var settings = HostSettings(shards: 1, liveActorsMax: liveActorsMax, idleOverride: idle)
-        settings.observingPause = .zero
+        settings.observerThrottleInterval = .zero
         host = ActorHost(
             kinds: try RegistryReader.kinds(of: Lab(EffectLog(), script)), store: store, clock: clock,
             settings: settings, logger: logger
         ) { _ in }
-        clock.onAdvance { [host] in host.clockMoved() }
+        clock.onAdvance { [host] in host.clockDidAdvance() }
     }
 
     static func address(_ key: String) throws -> ActorAddress {

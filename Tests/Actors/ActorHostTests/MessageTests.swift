@@ -326,7 +326,7 @@ struct MessageTests {
             try node.deploy(BarrierOnly())
             try await node.until("the batch has returned") {
                 node.clock.advance(by: .seconds(1))
-                return node.store.namedSpaces.contains(.undelivered)
+                return node.store.usedSpaces.contains(.undelivered)
             }
             await node.host.settle()
             try node.deploy(Lab(node.effects, script))

@@ -42,7 +42,7 @@ struct MovingNode: Sendable {
         ) { _ in }
         partition = store.identity.ring.partition(
             of: try Self.address("a", kind: kinds.first?.name ?? ""))
-        clock.onAdvance { [host] in host.clockMoved() }
+        clock.onAdvance { [host] in host.clockDidAdvance() }
     }
 
     static func address(_ key: String, kind: String = "lab") throws -> ActorAddress {

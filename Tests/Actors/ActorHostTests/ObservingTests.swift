@@ -144,7 +144,7 @@ struct ObservingTests {
     @Test("A41: observing an actor neither creates nor wakes it")
     func observingDoesNotWakeActor() async throws {
         var settings = HostSettings(shards: 1, idleOverride: .zero)
-        settings.observingPause = .zero
+        settings.observerThrottleInterval = .zero
         let host = ActorHost(
             kinds: try RegistryReader.kinds(
                 of: Lab(EffectLog()) { workflow, _ in

@@ -15,7 +15,7 @@ import WorkflowTrials
             try await node.create("depot", "a")
             #expect(try await node.refusal(of: action, "17") == "message.too_large")
             #expect(try await node.count() == "0")
-            #expect(node.store.namedSpaces.isDisjoint(with: [.event, .schedule]))
+            #expect(node.store.usedSpaces.isDisjoint(with: [.event, .schedule]))
             #expect(try await node.refusal(of: action, "1") == nil)
             node.crash()
             #expect(try await node.count() == "1")

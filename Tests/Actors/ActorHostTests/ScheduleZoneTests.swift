@@ -35,7 +35,7 @@ struct ScheduleZoneTests {
             kinds: try RegistryReader.kinds(of: Alarms()), store: store, clock: clock,
             settings: HostSettings(shards: 1, idleOverride: idle), logger: quietLogger()
         ) { _ in }
-        clock.onAdvance { host.clockMoved() }
+        clock.onAdvance { host.clockDidAdvance() }
         return host
     }
 

@@ -42,7 +42,7 @@ final class TwoNodes: Sendable {
             ) { _ in }
         }
         carrier.connect { [weak self] partition in self.map { $0.hosts[$0.owner(of: partition)] } }
-        clock.onAdvance { [weak self] in for host in self?.hosts ?? [] { host.clockMoved() } }
+        clock.onAdvance { [weak self] in for host in self?.hosts ?? [] { host.clockDidAdvance() } }
         for partition in 0..<count { stores[partition % 2].take(PartitionID(partition), Epoch(rawValue: 1)) }
     }
 

@@ -208,14 +208,14 @@ struct DeduplicationCoreTests {
     }
 
     @Test("A13: a new actor inherits the newest outcomes that fit, and rejects older requests")
-    func inheritance() throws {
+    func inheritedEntries() throws {
         var core = DeduplicationCore()
         for sequence in UInt64(1)...10 {
             _ = core.record(Self.request(sequence), .reply([UInt8(sequence)]), at: sequence)
         }
         _ = core.record(.key("old"), .reply([1]), at: 1)
         _ = core.record(.key("new"), .message(9), at: 20)
-        let all = core.inheritance(bytesMax: 1 << 20) { $0 }
+        let all = core.inheritedEntries(bytesMax: 1 << 20) { $0 }
         var table = Table()
         table.perform(all.changes)
         for heir in [all.core, try table.restored()] {
@@ -224,7 +224,7 @@ struct DeduplicationCoreTests {
             }
         }
         // 100 bytes fit the new key and three requests, each with a 25-byte ID and a 5-byte value.
-        let some = core.inheritance(bytesMax: 100) { $0 }
+        let some = core.inheritedEntries(bytesMax: 100) { $0 }
         table = Table()
         table.perform(some.changes)
         for heir in [some.core, try table.restored()] {
@@ -243,7 +243,7 @@ struct DeduplicationCoreTests {
         var core = DeduplicationCore()
         _ = core.record(.key("small"), .reply([1]), at: 1)
         _ = core.record(.key("large"), .reply([UInt8](repeating: 0, count: 200)), at: 2)
-        let heir = core.inheritance(bytesMax: 100) { $0 }.core
+        let heir = core.inheritedEntries(bytesMax: 100) { $0 }.core
         #expect(heir.check(.key("small")) == .known(.reply([1])))
         #expect(heir.check(.key("large")) == .known(.destroyed))
     }

@@ -37,10 +37,10 @@ struct DueTimeCorrectionTests {
         ])
     func corrected(_ row: [String]) throws {
         var table = try table(row[0], due: row[1])
-        let changes = table.followZoneRules(at: try time(row[2]))
+        let changes = table.applyTimeZoneChanges(at: try time(row[2]))
         #expect(try table.timer == time(row[3]))
         #expect(changes.count == (row[1] == row[3] ? 0 : 1))
-        #expect(table.followZoneRules(at: try time(row[2])).isEmpty)
+        #expect(table.applyTimeZoneChanges(at: try time(row[2])).isEmpty)
     }
 
     @Test("A correction never repeats a time that has fired")
@@ -55,7 +55,7 @@ struct DueTimeCorrectionTests {
         schedule.next = try time("15T09:00")
         _ = table.cancel("s")
         _ = table.set(schedule)
-        _ = table.followZoneRules(at: try time("15T08:10"))
+        _ = table.applyTimeZoneChanges(at: try time("15T08:10"))
         #expect(try table.timer == time("15T10:00"))
     }
 }

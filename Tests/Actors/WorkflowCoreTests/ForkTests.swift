@@ -64,7 +64,7 @@ struct ForkTests {
             entries.append(core.record(Self.step, at: node, time: UInt64(time)))
         }
         #expect(entries.map(\.path.description) == ["j/a/1", "j/b/1", "j/a/2"])
-        #expect([a, b, .root].map { core.passedAt(in: $0) } == [30, 20, 5])
+        #expect([a, b, .root].map { core.replayTime(in: $0) } == [30, 20, 5])
 
         // A replay in which branch b runs first.
         var next = WorkflowCore(startedAt: 5)
@@ -73,10 +73,10 @@ struct ForkTests {
         #expect(again.recorded == nil)
         let second = try next.enter(branch: "b", of: again.node)
         #expect(try next.visit(.name("1"), kind: .step, in: second).recorded == Self.step)
-        #expect(next.passedAt(in: second) == 20)
+        #expect(next.replayTime(in: second) == 20)
         #expect(try next.visit(.name("2"), kind: .step, in: second).recorded == nil, "b continues")
         let first = try next.enter(branch: "a", of: again.node)
-        #expect(next.passedAt(in: first) == 5)
+        #expect(next.replayTime(in: first) == 5)
         #expect(throws: Divergence.self, "a has more") { try next.leave(first) }
         #expect(throws: Divergence.self) { try next.enter(branch: "a", of: again.node) }
         #expect(throws: Divergence.self) { try next.enter(branch: "", of: again.node) }

@@ -64,8 +64,8 @@ struct RunCommandTests {
             switch run.verdict(on: command) {
             case .perform: said.append("do")
             case .compensateFirst: said.append("undo")
-            case .nothingToDo: said.append("-")
-            case .notNow: said.append("later")
+            case .noChange: said.append("-")
+            case .stepInProgress: said.append("later")
             case .impossible: said.append("never")
             }
         }

@@ -162,7 +162,7 @@ struct WorkflowCoreTests {
         #expect(throws: Divergence.self) { try core.leave(scope) }
         #expect(try core.visit(.name("a"), kind: .step, in: scope).recorded == Self.done)
         try core.leaveRun()
-        #expect(core.passedAt() == 7)
+        #expect(core.replayTime() == 7)
         var other = restored()
         #expect(
             throws: Divergence(path: HistoryPath([.name("l")]), reason: .kind(recorded: .loop, asked: .step))
@@ -212,11 +212,11 @@ struct WorkflowCoreTests {
         let entry = second.record(answered, at: waiting.node, time: 50)
         #expect(entry.sequence == 2)
         #expect(second.waitingCall(partition: 3, number: 9) == nil, "an answer counts once")
-        #expect(second.passedAt() == 1)
+        #expect(second.replayTime() == 1)
         _ = try second.visit(.name("step"), kind: .step, in: .root)
-        #expect(second.passedAt() == 10)
+        #expect(second.replayTime() == 10)
         #expect(try second.visit(.name("call"), kind: .call, in: .root).recorded == answered)
-        #expect(second.passedAt() == 50)
+        #expect(second.replayTime() == 50)
         try second.leaveRun()
     }
 

@@ -7,7 +7,7 @@ extension FuzzTarget {
         for (id, _) in stored {
             var table = ScheduleTable()
             guard (try? table.restore(id: id, value: bytes)) != nil else { continue }
-            _ = (table.timer, table.wake, table.followZoneRules(at: noon))
+            _ = (table.timer, table.wake, table.applyTimeZoneChanges(at: noon))
             for _ in 0..<3 {
                 guard case .fire(let firing, _) = table.next(at: noon) else { break }
                 guard case .put(_, let value)? = table.end(firing, .completed(output: nil), at: noon).first

@@ -41,13 +41,13 @@ package final class HarnessNode<R: Registry>: Sendable {
         case .crashedAfter(let records): crashAfter = records
         }
         var settings = HostSettings(shards: 1, idleOverride: idle, stepStopTimeout: stepStopTimeout)
-        settings.observingPause = .zero
+        settings.observerThrottleInterval = .zero
         self.settings = Mutex(settings)
         let store = MemoryStore(crashAfter: crashAfter)
         instance = Mutex(
             HostInstance(
                 number: 0, store: store, host: Self.host(kinds, store, clock, settings)))
-        clock.onAdvance { [weak self] in self?.current.host.clockMoved() }
+        clock.onAdvance { [weak self] in self?.current.host.clockDidAdvance() }
     }
 
     private static func host(

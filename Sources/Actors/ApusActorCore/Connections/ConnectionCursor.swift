@@ -15,7 +15,7 @@ package struct ConnectionCursor: Sendable {
     private let ordinal: UInt64
     private var event: UInt64
     /// The last position that the client was sent.
-    private var reported: UInt64
+    private var lastSentPosition: UInt64
     private var pending: ArraySlice<Payload>
     private var presence = Presence.ignored
     private var isClosed = false
@@ -35,7 +35,7 @@ package struct ConnectionCursor: Sendable {
             event = table.lastEvent
             pending.append(ConnectionValue.gap)
         }
-        reported = event
+        lastSentPosition = event
         if let presence {
             self.presence = .snapshot(afterFlush: presence.flushCount + (presence.hasChanges ? 1 : 0))
         }
@@ -43,7 +43,7 @@ package struct ConnectionCursor: Sendable {
 
     /// The position to send with the next value.
     package mutating func takePosition(in table: ConnectionTable) -> String {
-        reported = event
+        lastSentPosition = event
         return table.position(after: event, of: ordinal)
     }
 
@@ -86,7 +86,7 @@ package struct ConnectionCursor: Sendable {
             return batch
         case .snapshot(let flush) where flush <= feed.flushCount: return snapshot(of: &feed)
         default:
-            return exchange(&wantsCheckpoint, with: false) && reported < event
+            return exchange(&wantsCheckpoint, with: false) && lastSentPosition < event
                 ? ConnectionValue.checkpoint : nil
         }
     }

@@ -26,7 +26,7 @@ package struct ConnectionDraft: Sendable {
     private let table: ConnectionTable
     private var edited: [ConnectionID: ConnectionRecord] = [:]
     /// The connections to which this turn has assigned a user or tag. It supplements the stored indexes.
-    private var regrouped: [ConnectionAudience: Set<ConnectionID>] = [:]
+    private var addedToAudience: [ConnectionAudience: Set<ConnectionID>] = [:]
     /// The connection that `onConnect` is deciding about. It receives events, but is not listed yet.
     private var joining: ConnectionRecord?
     private var output: [ConnectionChange] = []
@@ -57,7 +57,7 @@ package struct ConnectionDraft: Sendable {
     /// The open connections of an audience, oldest first.
     package func records(in audience: ConnectionAudience) -> [ConnectionRecord] {
         func records(_ ids: Set<ConnectionID>?, _ matches: (ConnectionRecord) -> Bool) -> [ConnectionRecord] {
-            (ids ?? []).union(regrouped[audience] ?? []).compactMap { self[$0] }.filter(matches)
+            (ids ?? []).union(addedToAudience[audience] ?? []).compactMap { self[$0] }.filter(matches)
                 .sorted { $0.ordinal < $1.ordinal }
         }
         switch audience {
@@ -122,8 +122,8 @@ package struct ConnectionDraft: Sendable {
         let newTags = Set(record.tags.map(\.exact)).subtracting(old?.tags.map(\.exact) ?? [])
         guard record != old || hasNewUser || !newTags.isEmpty else { return }
         edited[record.id] = record
-        if hasNewUser { regrouped[.user(record.user), default: []].insert(record.id) }
-        for tag in newTags { regrouped[.tag(tag.text), default: []].insert(record.id) }
+        if hasNewUser { addedToAudience[.user(record.user), default: []].insert(record.id) }
+        for tag in newTags { addedToAudience[.tag(tag.text), default: []].insert(record.id) }
     }
 
     package mutating func send(

@@ -33,7 +33,7 @@ package struct LimitQueue: Sendable {
     private var order: WaitingOrder = WaitingOrder()
     private(set) var reserved: ReservedCosts = ReservedCosts()
     /// The number of entries that declare each type of bound. A bound that none declares delays no step.
-    private var declarers: (concurrency: Int, rate: Int) = (0, 0)
+    private var declarationCounts: (concurrency: Int, rate: Int) = (0, 0)
     private var nextSequence: UInt64 = 0
     private var auditAt: UInt64?
     /// Entries whose stored form is out of date.
@@ -57,16 +57,16 @@ package struct LimitQueue: Sendable {
     var bounds: (concurrency: UInt64?, rates: [(offset: Int, element: LimitRule.Rate)]) {
         let (rule, isEmpty) = (header.rule, holders.isEmpty && waiters.isEmpty)
         return (
-            isEmpty || declarers.concurrency > 0 ? rule.concurrency : header.override.concurrency,
+            isEmpty || declarationCounts.concurrency > 0 ? rule.concurrency : header.override.concurrency,
             rule.rates.enumerated().filter {
-                isEmpty || declarers.rate > 0 || $0.element == header.override.rate
+                isEmpty || declarationCounts.rate > 0 || $0.element == header.override.rate
             }
         )
     }
 
     private mutating func count(_ entry: LimitEntry, _ change: Int) {
-        if entry.demand == nil || entry.demand?.rule.concurrency != nil { declarers.concurrency += change }
-        if entry.demand?.costs.isEmpty != true { declarers.rate += change }
+        if entry.demand == nil || entry.demand?.rule.concurrency != nil { declarationCounts.concurrency += change }
+        if entry.demand?.costs.isEmpty != true { declarationCounts.rate += change }
     }
 
     /// Returns up to `count` waiting steps, in the order in which they will be granted.

@@ -16,7 +16,7 @@ struct RateWindow: Hashable, Sendable {
     /// The maximum number of buckets. It exceeds `resolution` because changing the period can add buckets.
     private static let bucketsMax = 128
     /// The maximum number of extra periods for which a cost that exceeds the rate blocks the key.
-    private static let periodsOwedMax = 1_000.0
+    private static let extraPeriodsMax = 1_000.0
 
     private var buckets: [Bucket] = []
 
@@ -61,7 +61,7 @@ struct RateWindow: Hashable, Sendable {
     mutating func add(_ cost: UInt64, at now: UInt64, under rate: LimitRule.Rate) {
         guard cost > 0 else { return }
         // An excessive cost stays in the window proportionally longer, which preserves the average rate.
-        let owed = min(max(0, Double(cost) / Double(max(1, rate.count)) - 1), Self.periodsOwedMax)
+        let owed = min(max(0, Double(cost) / Double(max(1, rate.count)) - 1), Self.extraPeriodsMax)
         let time = now + UInt64(owed * Double(rate.periodMicros))
         let isClose = buckets.last.map { time <= $0.first + rate.periodMicros / Self.resolution } == true
         buckets.append(Bucket(first: now, last: time, cost: cost))

@@ -65,7 +65,7 @@ package struct DeduplicationCore: Sendable {
     private var keys: [RequestIdentityID: Entry] = [:]
     private var nextSweep: UInt64 = 0
     /// A stack of the keys and sessions that the current sweep has yet to delete.
-    private var unswept: [RequestIdentityID] = []
+    private var pendingSweep: [RequestIdentityID] = []
     /// The first storage identifier that has not been loaded yet, or nil if all are loaded.
     package var unreadFrom: [UInt8]?
 
@@ -163,20 +163,20 @@ package struct DeduplicationCore: Sendable {
     /// One call deletes at most `sweepBytesMax` of identifiers, and later calls continue.
     package mutating func sweep(_ time: UInt64) -> [Change] {
         // Wait until all keys are loaded, because a later load could resurrect a deleted key.
-        guard time >= nextSweep || !unswept.isEmpty, unreadFrom == nil else { return [] }
+        guard time >= nextSweep || !pendingSweep.isEmpty, unreadFrom == nil else { return [] }
         let cutoff = time > Self.retentionMicros ? time - Self.retentionMicros : 0
-        if unswept.isEmpty {
+        if pendingSweep.isEmpty {
             nextSweep = time + Self.retentionMicros / 24
             let old = keys.filter { $0.value.time < cutoff && !Self.isKeptLonger($0.key, $0.value, at: time) }
                 .keys.map { (key: $0, id: $0.encoded) }
             let idleSessions = sessions.filter { $0.value.lastUsed < cutoff }.keys.sorted(by: >)
-            unswept = idleSessions.map { .session($0, sequence: 0) }
-            unswept += old.sorted { $1.id.lexicographicallyPrecedes($0.id) }.map(\.key)
+            pendingSweep = idleSessions.map { .session($0, sequence: 0) }
+            pendingSweep += old.sorted { $1.id.lexicographicallyPrecedes($0.id) }.map(\.key)
         }
         var changes: [Change] = []
         var bytes = 0
         // A key or session may have been used again since it was listed.
-        while bytes < Self.sweepBytesMax, let identity = unswept.popLast() {
+        while bytes < Self.sweepBytesMax, let identity = pendingSweep.popLast() {
             let id = identity.encoded
             if case .session(let session, _) = identity {
                 guard sessions[session]?.lastUsed ?? cutoff < cutoff else { continue }
@@ -192,7 +192,7 @@ package struct DeduplicationCore: Sendable {
                 bytes += 8 + id.count
             }
         }
-        if unswept.isEmpty { unswept = [] }
+        if pendingSweep.isEmpty { pendingSweep = [] }
         return changes
     }
 
@@ -205,7 +205,7 @@ package struct DeduplicationCore: Sendable {
     }
 
     /// Whether the next call of `sweep` continues an earlier one.
-    package var isSweeping: Bool { !unswept.isEmpty }
+    package var isSweeping: Bool { !pendingSweep.isEmpty }
 
     /// Deletes the keys that `isVoid` selects.
     package mutating func forget(where isVoid: (RequestIdentityID, Entry) -> Bool) -> [Change] {
@@ -216,14 +216,14 @@ package struct DeduplicationCore: Sendable {
 
     /// Marks the keys without an outcome as destroyed, in memory only. Their requests may have committed
     /// turns, whose results are deleted with the actor.
-    package mutating func endUnanswered() {
+    package mutating func markPendingKeysDestroyed() {
         for (key, entry) in keys where entry.outcome == nil { keys[key]?.outcome = .destroyed }
     }
 
     /// Returns the entries that a new actor inherits from a destroyed actor with the same key: the newest
     /// outcomes, up to `bytesMax`. Repeats of older requests are rejected. `survives` maps each outcome to
     /// its value after the destruction.
-    package func inheritance(
+    package func inheritedEntries(
         bytesMax: Int, _ survives: (Outcome) -> Outcome
     ) -> (core: DeduplicationCore, changes: [Change]) {
         var candidates: [(identity: RequestIdentityID, id: [UInt8], entry: Entry)] = []

@@ -17,20 +17,20 @@ extension CronExpression {
         let earliest = (time >= 0 ? time / 60 : (time - 59) / 60) * 60 + 60
         var start = earliest - Self.shiftMax
         /// The latest local time reached before `start`.
-        var shown = start + zone.offset(at: start)
+        var latestLocalTime = start + zone.offset(at: start)
         while start <= earliest + Self.gapMax {
             let offset = zone.offset(at: start)
             let end = zone.transition(after: start) ?? earliest + 2 * Self.gapMax
-            if !isHourly, start >= earliest, shown < start + offset,
-                match(from: shown, before: start + offset) != nil
+            if !isHourly, start >= earliest, latestLocalTime < start + offset,
+                match(from: latestLocalTime, before: start + offset) != nil
             {
                 return start
             }
             let from = max(start, earliest) + offset
-            if let found = match(from: isHourly ? from : max(from, shown), before: end + offset) {
+            if let found = match(from: isHourly ? from : max(from, latestLocalTime), before: end + offset) {
                 return found - offset
             }
-            shown = max(shown, end + offset)
+            latestLocalTime = max(latestLocalTime, end + offset)
             start = end
         }
         return nil

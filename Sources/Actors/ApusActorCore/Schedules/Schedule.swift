@@ -96,7 +96,7 @@ package struct Schedule: Hashable, Sendable {
 
 /// One execution of a schedule.
 package struct Firing: Hashable, Sendable {
-    /// The newest format version. Version 2 adds no fields, and indicates that `namesWork` is set on a
+    /// The newest format version. Version 2 adds no fields, and indicates that `keyIncludesWorkID` is set on a
     /// running firing.
     package static let version: UInt8 = 2
     /// The maximum size of a stored output. Larger outputs are dropped.
@@ -124,13 +124,13 @@ package struct Firing: Hashable, Sendable {
     package var startedAt: Timestamp
     package var endedAt: Timestamp?
     package var outcome = Outcome.running
-    /// Whether the idempotency key includes `workName`. It is false for firings that started before format
+    /// Whether the idempotency key includes `workID`. It is false for firings that started before format
     /// version 3, so that their keys do not change.
-    package var namesWork = false
+    package var keyIncludesWorkID = false
 
     /// Bytes that distinguish this firing from another that reuses its number after a restore.
-    package var workName: [UInt8]? {
-        guard namesWork else { return nil }
+    package var workID: [UInt8]? {
+        guard keyIncludesWorkID else { return nil }
         var writer = ByteWriter(capacity: 48)
         writer.string(schedule)
         writer.varint(due.rawValue)
@@ -139,7 +139,7 @@ package struct Firing: Hashable, Sendable {
     }
 
     mutating func end(_ outcome: Outcome, at time: Timestamp) {
-        (self.outcome, endedAt, input, namesWork) = (outcome, time, [], false)
+        (self.outcome, endedAt, input, keyIncludesWorkID) = (outcome, time, [], false)
         switch outcome {
         case .completed(let output?) where output.count > Self.outputBytesMax:
             self.outcome = .completed(output: nil)
@@ -151,7 +151,7 @@ package struct Firing: Hashable, Sendable {
 
     func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: input.count + 64)
-        writer.byte(namesWork ? 2 : 1)
+        writer.byte(keyIncludesWorkID ? 2 : 1)
         writer.varint(number)
         writer.string(schedule)
         writer.string(action)
@@ -183,7 +183,7 @@ package struct Firing: Hashable, Sendable {
             number: number, schedule: try reader.string(), action: try reader.string(),
             input: try reader.blob(), due: Timestamp(rawValue: try reader.varint()),
             startedAt: Timestamp(rawValue: try reader.varint()))
-        firing.namesWork = version > 1
+        firing.keyIncludesWorkID = version > 1
         firing.endedAt = try reader.optional { reader throws(WireError) in
             Timestamp(rawValue: try reader.varint())
         }

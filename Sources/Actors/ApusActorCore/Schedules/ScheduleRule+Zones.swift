@@ -47,7 +47,7 @@ extension ScheduleRule {
 
 extension ScheduleTable {
     /// Recomputes the due times of cron schedules under the current rules of their time zones.
-    package mutating func followZoneRules(at now: Timestamp) -> [Change] {
+    package mutating func applyTimeZoneChanges(at now: Timestamp) -> [Change] {
         var changes: [Change] = []
         let zoned = schedules.values.filter { $0.rule.timeZone != nil }
         for var schedule in zoned.sorted(by: { $0.name < $1.name }) {

@@ -74,8 +74,8 @@ package struct ScheduleTable: Sendable {
     /// A schedule with an unchanged rule keeps its next due time. A replaced schedule that was due still
     /// fires.
     /// - Parameter earlier: the schedules before `onWake`.
-    package mutating func keepTimes(
-        of earlier: [[UInt8]: Schedule], at now: Timestamp, namingWork: Bool = false
+    package mutating func preserveDueTimes(
+        of earlier: [[UInt8]: Schedule], at now: Timestamp, includingWorkID: Bool = false
     ) -> [Change] {
         var changes: [Change] = []
         for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
@@ -84,7 +84,7 @@ package struct ScheduleTable: Sendable {
                 (declared.rule, declared.next) = (old.rule, old.next)
             } else if old.next <= now {
                 schedules[Self.id(old.name)] = old
-                changes += queueDueFirings(of: old.name, at: now, namingWork: namingWork)
+                changes += queueDueFirings(of: old.name, at: now, includingWorkID: includingWorkID)
             }
             schedules[Self.id(old.name)] = declared
             changes.append(.put(id: Self.id(old.name), declared.encoded()))
@@ -93,11 +93,11 @@ package struct ScheduleTable: Sendable {
     }
 
     /// Stores the due times of a schedule as firings that have not run yet.
-    private mutating func queueDueFirings(of name: String, at now: Timestamp, namingWork: Bool) -> [Change] {
+    private mutating func queueDueFirings(of name: String, at now: Timestamp, includingWorkID: Bool) -> [Change] {
         var changes: [Change] = []
         for _ in 0..<Self.firingsMax {
             guard let schedule = schedules[Self.id(name)], schedule.next <= now else { break }
-            switch begin(schedule, at: now, namingWork: namingWork) {
+            switch begin(schedule, at: now, includingWorkID: includingWorkID) {
             case .pass(let passed): changes += passed
             case .fire(let firing, let advanced):
                 inProgress.remove(firing.number)
@@ -150,9 +150,9 @@ package struct ScheduleTable: Sendable {
         case pass([Change])
     }
 
-    /// Starts or skips the earliest due firing, or returns nil if none is due. `namingWork` sets a new
-    /// firing's `namesWork`.
-    package mutating func next(at now: Timestamp, namingWork: Bool = false) -> Due? {
+    /// Starts or skips the earliest due firing, or returns nil if none is due. `includingWorkID` sets a new
+    /// firing's `keyIncludesWorkID`.
+    package mutating func next(at now: Timestamp, includingWorkID: Bool = false) -> Due? {
         let due = firstDue(at: now)
         if let open = interrupted, open.due <= due?.next ?? now {
             // Repeat a firing whose outcome was not recorded.
@@ -160,10 +160,10 @@ package struct ScheduleTable: Sendable {
             return .fire(open, [])
         }
         guard let schedule = due else { return nil }
-        return begin(schedule, at: now, namingWork: namingWork)
+        return begin(schedule, at: now, includingWorkID: includingWorkID)
     }
 
-    private mutating func begin(_ schedule: Schedule, at now: Timestamp, namingWork: Bool) -> Due {
+    private mutating func begin(_ schedule: Schedule, at now: Timestamp, includingWorkID: Bool) -> Due {
         var (time, following) = (schedule.next, schedule.rule.next(after: schedule.next))
         if schedule.missed != .all, let second = following, second <= now {
             time = schedule.rule.last(through: now, from: schedule.next)
@@ -173,7 +173,7 @@ package struct ScheduleTable: Sendable {
         if schedule.missed == .none, now.since(time) > Self.lateness { return .pass(changes) }
         let firing = Firing(
             number: (firings.last?.number ?? 0) + 1, schedule: schedule.name, action: schedule.action,
-            input: schedule.input, due: time, startedAt: now, namesWork: namingWork)
+            input: schedule.input, due: time, startedAt: now, keyIncludesWorkID: includingWorkID)
         if schedule.overlap == .skip, isRunning(schedule.name) {
             changes += keep(firing, as: .skipped, at: now)
             return .pass(changes)

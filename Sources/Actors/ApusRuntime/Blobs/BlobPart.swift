@@ -200,7 +200,7 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     private func scheduleTrim(_ host: any BlobHost) {
         guard !isTrimScheduled else { return }
         isTrimScheduled = true
-        host.inNextRound { [self] in
+        host.scheduleNextRound { [self] in
             isTrimScheduled = false
             guard host.id != .partition, host.pendingByteCount == 0 else { return }
             let (storage, end) = (host.storage, host.partition.position)

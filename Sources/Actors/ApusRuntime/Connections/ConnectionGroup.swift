@@ -44,26 +44,26 @@ final class ConnectionGroup: @unchecked Sendable {
     private var partition: OwnedPartition?
     private var readers: [UInt64: Reader] = [:]
     /// The readers that receive presence.
-    private var followers: [UInt64: Reader] = [:]
+    private var presenceReaders: [UInt64: Reader] = [:]
     private var feed: PresenceFeed
     private var grace = GracePeriods()
     private var signalRates = RateTable<UInt64>()
     /// The last event that was offered to all of its recipients.
-    private var delivered: UInt64
+    private var lastDeliveredEvent: UInt64
     /// The events and bytes since all clients last received their position.
     private var sinceCheckpoint = (events: 0, bytes: 0)
     private var nextFlush = Timestamp(rawValue: 0)
     private var isFlushPosted = false
     /// The earliest time of the next expiry request. It is `distantFuture` while a request is in progress.
     private var nextExpiry = Timestamp(rawValue: 0)
-    private var scheduled: Timestamp?
+    private var timerDeadline: Timestamp?
 
     init(
         _ table: ConnectionTable, of address: ActorAddress, _ actor: ActorID, _ rules: ConnectionRules,
         in partition: OwnedPartition
     ) {
         (self.table, self.address, self.actor, self.rules) = (table, address, actor, rules)
-        (self.partition, feed, delivered) = (partition, PresenceFeed(table), table.lastEvent)
+        (self.partition, feed, lastDeliveredEvent) = (partition, PresenceFeed(table), table.lastEvent)
         for record in table.open.values.sorted(by: { $0.ordinal < $1.ordinal }) { startGrace(record.id) }
     }
 
@@ -84,7 +84,7 @@ final class ConnectionGroup: @unchecked Sendable {
         let cursor = ConnectionCursor(record, after: call.position, in: table, presence: follows ? feed : nil)
         let reader = Reader(request, output, record, cursor)
         readers[record.ordinal] = reader
-        if follows { followers[record.ordinal] = reader }
+        if follows { presenceReaders[record.ordinal] = reader }
         grace.cancel(record.id)
         // The group itself ends this reply when the epoch ends. Remove the request from the partition's open
         // requests, which are searched linearly.
@@ -106,7 +106,7 @@ final class ConnectionGroup: @unchecked Sendable {
     }
 
     private func detach(_ ordinal: UInt64) -> Reader? {
-        followers[ordinal] = nil
+        presenceReaders[ordinal] = nil
         return readers.removeValue(forKey: ordinal)
     }
 
@@ -114,7 +114,7 @@ final class ConnectionGroup: @unchecked Sendable {
 
     /// Sends pending values to the reader until it runs out of flow-control credit.
     private func advance(_ reader: Reader) {
-        if reader.isCaughtUp { reader.cursor.skip(through: delivered) }
+        if reader.isCaughtUp { reader.cursor.skip(through: lastDeliveredEvent) }
         while reader.output.hasCredit, let value = reader.cursor.next(in: table, &feed) {
             reader.send(value, table)
         }
@@ -161,7 +161,7 @@ final class ConnectionGroup: @unchecked Sendable {
         case .value(_, let recipients): forEachReader(in: recipients, advance)
         case .closed(_, _, let ordinal, _): forEachReader(in: .only([ordinal]), advance)
         }
-        delivered = event.number
+        lastDeliveredEvent = event.number
         sinceCheckpoint = (sinceCheckpoint.events + 1, sinceCheckpoint.bytes + event.byteCount)
     }
 
@@ -183,14 +183,14 @@ final class ConnectionGroup: @unchecked Sendable {
     private func end(_ record: ConnectionRecord) {
         grace.cancel(record.id)
         guard let reader = detach(record.ordinal), let reason = record.ending else { return }
-        if reader.isCaughtUp { reader.cursor.skip(through: delivered) }
+        if reader.isCaughtUp { reader.cursor.skip(through: lastDeliveredEvent) }
         while let value = reader.cursor.nextEvent(in: table) { reader.send(value, table) }
         reader.request.reply(.failure(reason.error))
     }
 
     func close(with error: ActorError) {
         for reader in exchange(&readers, with: [:]).values { reader.request.reply(.failure(error)) }
-        (followers, partition) = ([:], nil)
+        (presenceReaders, partition) = ([:], nil)
     }
 
     // MARK: Signals
@@ -230,22 +230,22 @@ final class ConnectionGroup: @unchecked Sendable {
             isFlushPosted = true
             partition.shard.executor.postToNextRound { self.flushPresence() }
         }
-        guard let next, next != .distantFuture, scheduled.map({ next < $0 }) ?? true else { return }
-        scheduled = next
+        guard let next, next != .distantFuture, timerDeadline.map({ next < $0 }) ?? true else { return }
+        timerDeadline = next
         partition.connections.schedule(address, at: next)
     }
 
     func timerFired() {
-        scheduled = nil
+        timerDeadline = nil
         if nextExpiry <= now, grace.next ?? .distantFuture <= now { requestExpiry() }
         scheduleTimer()
     }
 
     private func flushPresence() {
         isFlushPosted = false
-        feed.flush(table, hasReaders: !followers.isEmpty)
-        for reader in followers.values { advance(reader) }
-        let pause = Self.pausePerFollower * followers.count
+        feed.flush(table, hasReaders: !presenceReaders.isEmpty)
+        for reader in presenceReaders.values { advance(reader) }
+        let pause = Self.pausePerFollower * presenceReaders.count
         nextFlush = pause < .milliseconds(2) ? now : now + pause
     }
 

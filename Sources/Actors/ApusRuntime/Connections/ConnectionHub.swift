@@ -18,7 +18,7 @@ final class ConnectionHub {
     private var unloaded: Set<ActorID>?
     private var timers = TimerCore<ActorAddress>()
     private var loadTime: UInt64 = 0
-    private var armed: UInt64?
+    private var timerDeadline: UInt64?
 
     init(_ partition: OwnedPartition) { self.partition = partition }
 
@@ -170,7 +170,7 @@ final class ConnectionHub {
     /// Restarts the timer when the partition starts or resumes serving. Timers that become due while it is
     /// not serving are dropped.
     func start() {
-        armed = nil
+        timerDeadline = nil
         timerFired()
     }
 
@@ -207,15 +207,15 @@ final class ConnectionHub {
 
     private func arm() {
         let next = [timers.next(), unloaded?.isEmpty == true ? nil : loadTime].compactMap { $0 }.min()
-        guard let next, armed.map({ next < $0 }) ?? true else { return }
-        armed = next
+        guard let next, timerDeadline.map({ next < $0 }) ?? true else { return }
+        timerDeadline = next
         partition.timers.schedule(ComponentTimer.connections.id, at: next)
         if next <= shard.reading.wall.rawValue { shard.checkTimersSoon() }
     }
 
     func timerFired() {
         let now = shard.reading.wall
-        armed = nil
+        timerDeadline = nil
         guard !shard.isStopping else { return }
         if unloaded?.isEmpty != true, loadTime <= now.rawValue {
             do { try loadMarkedActors() } catch {

@@ -10,7 +10,7 @@ final class Limiter {
     private let shard: Shard
     private(set) var queues: [ActorAddress: LimitQueue] = [:]
     private var timers = TimerCore<ActorAddress>()
-    private var armed: UInt64?
+    private var timerDeadline: UInt64?
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
@@ -24,7 +24,7 @@ final class Limiter {
 
     /// Re-arms the timer when the partition resumes serving. Timers do not fire while it is not serving.
     func resume() {
-        armed = nil
+        timerDeadline = nil
         arm()
     }
 
@@ -104,7 +104,7 @@ final class Limiter {
     func document(of address: ActorAddress) -> Payload? { queues[address]?.document(at: now, naming: 3) }
 
     func timerFired() {
-        armed = nil
+        timerDeadline = nil
         for _ in 0..<64 {
             guard let address = timers.popDue(now) else { break }
             update(address) { _, _ in }
@@ -120,7 +120,7 @@ final class Limiter {
         var queue = queues.removeValue(forKey: address) ?? LimitQueue(key: address.limitKey)
         let now = now
         change(&queue, now)
-        let progress = queue.advance(at: now, canNotify: partition.outbox.hasRoomForAnswer)
+        let progress = queue.advance(at: now, canNotify: partition.outbox.hasRoomForResponse)
         if !queue.isIdle { queues[address] = queue }
         let grants = progress.grants.map { entry in
             let content = ActorMessage.Content.answer(to: entry.id.number, reply: [])
@@ -139,8 +139,8 @@ final class Limiter {
     }
 
     private func arm() {
-        guard let next = timers.next(), next < armed ?? .max else { return }
-        armed = next
+        guard let next = timers.next(), next < timerDeadline ?? .max else { return }
+        timerDeadline = next
         // Partition time can be ahead of this node's clock after a failover.
         let (now, wall) = (now, shard.reading.wall.rawValue)
         partition.timers.schedule(ComponentTimer.limiter.id, at: wall + (next - min(next, now)))

@@ -15,7 +15,7 @@ final class StepCapacity {
     private let runningMax: Int
     private let waitingMax: Int
     /// The current limit on running attempts. It can be lower than `runningMax` while memory is short.
-    private var allowed: Int
+    private var runningLimit: Int
     private(set) var isShortOfMemory = false
 
     /// The number of attempts that are running or about to start.
@@ -26,7 +26,7 @@ final class StepCapacity {
 
     /// The waiting claims, by actor kind. A queue may still contain claims that were removed.
     private var queues: [String: Deque<StepClaim>] = [:]
-    private var turns = Deque<String>()
+    private var roundRobinOrder = Deque<String>()
     private var entryCount = 0
     /// Partitions with unrecorded claim changes.
     var unrecorded: [OwnedPartition] = []
@@ -35,11 +35,11 @@ final class StepCapacity {
     init(_ settings: HostSettings) {
         runningMax = max(1, settings.runningStepsMax / settings.shards)
         waitingMax = max(1, settings.waitingStepsMax / settings.shards)
-        allowed = runningMax
+        runningLimit = runningMax
     }
 
     /// Whether a step can start without overtaking another step.
-    var hasRoom: Bool { waitingForNode == 0 && running + offered < allowed }
+    var hasRoom: Bool { waitingForNode == 0 && running + offered < runningLimit }
     /// Whether there is free capacity and no outstanding offer, so that a step can start without a claim
     /// lookup.
     var isUncontended: Bool { offered == 0 && hasRoom }
@@ -72,7 +72,7 @@ final class StepCapacity {
     /// Updates the memory pressure flag. While memory is short, the number of running steps cannot grow.
     func noteMemory(isShort: Bool) {
         isShortOfMemory = isShort
-        allowed = isShort ? min(allowed, max(1, running + offered)) : runningMax
+        runningLimit = isShort ? min(runningLimit, max(1, running + offered)) : runningMax
     }
 
     // MARK: Claims
@@ -97,7 +97,7 @@ final class StepCapacity {
         guard !hasRoom else { return claim.partition.claims.offer(claim) }
         move(claim, to: .waitingForNode)
         let name = claim.record.limit == nil ? claim.record.address.kind.name : ""
-        if queues[name] == nil { turns.append(name) }
+        if queues[name] == nil { roundRobinOrder.append(name) }
         queues[name, default: []].append(claim)
         entryCount += 1
         guard entryCount > 2 * waitingForNode + 1_024 else { return }
@@ -114,13 +114,13 @@ final class StepCapacity {
 
     private func offerFreeCapacity() {
         var offers = 0
-        while offers < Self.offersPerRoundMax, running + offered < allowed, let name = turns.popFirst() {
+        while offers < Self.offersPerRoundMax, running + offered < runningLimit, let name = roundRobinOrder.popFirst() {
             guard let claim = queues[name]?.popFirst() else {
                 queues[name] = nil
                 continue
             }
             entryCount -= 1
-            turns.append(name)
+            roundRobinOrder.append(name)
             guard claim.phase == .waitingForNode else { continue }
             claim.partition.claims.offer(claim)
             offers += 1

@@ -84,7 +84,7 @@ struct ActorCommit {
         for operation in last { append(operation, to: &body, mayEditState) }
         if let entry { body.appendPut(.history, number: entry.sequence, scratch.bytes) }
         if run.isChanged {
-            if version < .v3 { run.forgetOpenOperations() }
+            if version < .v3 { run.clearOpenOperations() }
             body.append(.set(.run, run.record.encoded()))
         }
         if let wake, wake != self.wake || awaitsCode != storedAwaitsCode {

@@ -26,7 +26,7 @@ extension LiveActor: TurnHost {
         arm()
     }
 
-    func inNextRound(_ body: @escaping () -> Void) {
+    func scheduleNextRound(_ body: @escaping () -> Void) {
         // `unsafe` is acceptable because the closure runs only on the shard.
         nonisolated(unsafe) let body = body
         shard.executor.postToNextRound { self.whenFree(body) }
@@ -137,7 +137,7 @@ extension LiveActor: ScheduleHost {
     }
 
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp, workName: [UInt8]?,
+        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void {
         // `unsafe` is acceptable because the closure runs only on the shard.
@@ -146,7 +146,7 @@ extension LiveActor: ScheduleHost {
         let work = ShardRequest(
             token: RequestToken(rawValue: 0), request: request, partition: partition.id, deadline: nil
         ) { [self] result in shard.executor.perform { self.whenFree { done(result) } } }
-        (work.scheduledAt, work.workName) = (scheduledAt, workName)
+        (work.scheduledAt, work.workID) = (scheduledAt, workID)
         work.begin(in: partition)
         return { [self] in
             whenFree { if self.lifecycle.isActive { self.perform(work) } else { work.abandon() } }

@@ -89,7 +89,7 @@ extension LiveActor: UserCode {
         "\(isTurn ? turn?.description ?? "a turn" : "the code of the run") of \(address)"
     }
 
-    func holdMax(isTurn: Bool) -> Duration? {
+    func blockingTimeLimit(isTurn: Bool) -> Duration? {
         isTurn && parts.database.connection.hasOwnTimeLimit ? nil : options.turnTimeout
     }
 

@@ -26,10 +26,10 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     private static let stackBytesMin = 128 << 10
 
     private let pages: StoredPages
-    private let others: OpenDatabases
+    private let openDatabases: OpenDatabases
     private let limits: DatabaseLimits
     private let isSimulated: Bool
-    private let turns = Atomic<UInt64>(0)
+    private let turnCounter = Atomic<UInt64>(0)
     private let time = Atomic<UInt64>(0)
     private let isOver = Atomic<Bool>(false)
     /// Whether any statement has run. Lets actors without SQL skip the locking.
@@ -44,7 +44,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     private let lock = Mutex<Void>(())
     private var database: ActorDatabase?
-    /// Whether the connection is registered with `others`.
+    /// Whether the connection is registered with `openDatabases`.
     private var isConnected = false
     /// Whether a statement has run since the last eviction attempt.
     private var wasUsed = false
@@ -55,9 +55,9 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     /// Creates a database without opening it. `isSimulated` disables statement timeouts and makes random
     /// values deterministic.
-    init(_ pages: StoredPages, among others: OpenDatabases, isSimulated: Bool) {
+    init(_ pages: StoredPages, among openDatabases: OpenDatabases, isSimulated: Bool) {
         self.pages = pages
-        self.others = others
+        self.openDatabases = openDatabases
         self.isSimulated = isSimulated
         var limits = DatabaseLimits()
         if isSimulated { limits.statementTime = nil }
@@ -66,7 +66,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     // MARK: Statements
 
-    var turn: UInt64 { turns.load(ordering: .relaxed) }
+    var turn: UInt64 { turnCounter.load(ordering: .relaxed) }
 
     func rows(_ sql: SQL, _ access: DatabaseAccess, in turn: UInt64) throws(DatabaseError) -> [SQLRow] {
         try use(access, in: turn) { (database) throws(DatabaseError) in try database.rows(sql) }
@@ -89,17 +89,17 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
             guard turn == self.turn, !isOver.load(ordering: .relaxed) else {
                 throw DatabaseError(.ended, "the database cannot be used after its turn has ended")
             }
-            let database = opened()
+            let database = openIfNeeded()
             if !isOpen {
                 isOpen = true
                 releaseAppliedPages(database)
-                pages.beginReading()
+                pages.resetReadAhead()
                 database.begin(access == .read ? .read : .write, at: transactionContext)
             }
             wasUsed = true
             if !isConnected {
                 isConnected = true
-                others.add(self)
+                openDatabases.add(self)
             }
             return try body(database)
         }
@@ -112,7 +112,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
             microseconds: time, seed: isSimulated ? time : UInt64.random(in: .min ... .max))
     }
 
-    private func opened() -> ActorDatabase {
+    private func openIfNeeded() -> ActorDatabase {
         if let database { return database }
         let made = ActorDatabase(
             source: pages, limits: limits, scratchDirectory: isSimulated ? nil : pages.scratchDirectory)
@@ -152,7 +152,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         }
         guard let revision else { return }
         // Discard the read-ahead cache, which may be older than the pages being freed.
-        pages.beginReading()
+        pages.resetReadAhead()
         database.applied(through: revision)
     }
 
@@ -231,14 +231,14 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         lock.withLock { _ in
             database?.reload()
             commits.withLock { $0.removeAll() }
-            pages.beginReading()
+            pages.resetReadAhead()
         }
     }
 
     // MARK: Turns
 
     func begin(at now: Timestamp) {
-        turns.add(1, ordering: .relaxed)
+        turnCounter.add(1, ordering: .relaxed)
         time.store(now.rawValue, ordering: .relaxed)
     }
 
@@ -256,7 +256,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// - Parameter isKept: false if the turn failed or was read-only.
     /// - Returns: the encoded `DatabaseChange`; nil if nothing changed.
     func end(isKept: Bool) throws -> [UInt8]? {
-        turns.add(1, ordering: .relaxed)
+        turnCounter.add(1, ordering: .relaxed)
         guard isUsed.load(ordering: .relaxed) else { return nil }
         return try lock.withLock { _ in
             guard isOpen, let database else { return nil }

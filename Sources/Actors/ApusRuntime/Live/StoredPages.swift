@@ -17,7 +17,7 @@ final class StoredPages: PageSource {
     private let partition: PartitionID
     /// The actor's identifier; zero while the actor is being created and has no stored pages.
     private let actor = Atomic<UInt64>(0)
-    private let ahead = Mutex(ReadAheadCache())
+    private let readAhead = Mutex(ReadAheadCache())
 
     init(_ store: any HostStore, _ partition: PartitionID) {
         self.store = store
@@ -29,7 +29,7 @@ final class StoredPages: PageSource {
     var appliedPosition: LogPosition { store.appliedPosition(of: partition) }
 
     /// Clears the read-ahead cache, because the state store may have changed.
-    func beginReading() { ahead.withLock { $0 = ReadAheadCache() } }
+    func resetReadAhead() { readAhead.withLock { $0 = ReadAheadCache() } }
 
     private var id: ActorID { ActorID(rawValue: actor.load(ordering: .relaxed)) }
 
@@ -62,24 +62,24 @@ final class StoredPages: PageSource {
     }
 
     private func body(of page: UInt32) throws -> [UInt8]? {
-        try ahead.withLock { ahead in
-            let isNext = page == ahead.next
-            ahead.next = page &+ 1
-            if let body = ahead.pages.removeValue(forKey: page) { return body }
+        try readAhead.withLock { readAhead in
+            let isNext = page == readAhead.next
+            readAhead.next = page &+ 1
+            if let body = readAhead.pages.removeValue(forKey: page) { return body }
             guard isNext else {
-                (ahead.count, ahead.pages) = (1, [:])
+                (readAhead.count, readAhead.pages) = (1, [:])
                 return try store.item(PageItems.id(of: page), of: id, in: partition, space: .page)
             }
-            ahead.count = min(Self.readAheadPagesMax, 2 * ahead.count)
-            let last = page &+ UInt32(ahead.count - 1)
+            readAhead.count = min(Self.readAheadPagesMax, 2 * readAhead.count)
+            let last = page &+ UInt32(readAhead.count - 1)
             let items = try store.items(
                 from: PageItems.id(of: page), through: PageItems.id(of: max(page, last)), of: id,
                 in: partition, space: .page)
-            ahead.pages = [:]
+            readAhead.pages = [:]
             var found: [UInt8]?
             for item in items {
                 let number = UInt32(clamping: try TurnOperation.itemNumber(item.id))
-                if number == page { found = item.body } else { ahead.pages[number] = item.body }
+                if number == page { found = item.body } else { readAhead.pages[number] = item.body }
             }
             return found
         }

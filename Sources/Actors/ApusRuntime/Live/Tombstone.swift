@@ -31,7 +31,7 @@ struct Tombstone {
         for item in try store.items(of: id, in: partition, space: .deduplication) {
             try memory.restore(id: item.id, value: item.body)
         }
-        memory.endUnanswered()
+        memory.markPendingKeysDestroyed()
         // Drop the keys of schedule firings: they are never retried, and a new actor reuses their numbers.
         _ = memory.forget { identity, _ in
             if case .key(let key) = identity {

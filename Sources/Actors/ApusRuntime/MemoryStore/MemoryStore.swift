@@ -26,10 +26,10 @@ package final class MemoryStore: HostStore {
         var rows: [PartitionID: [ActorID: Row]] = [:]
         /// The items that belong to a partition rather than to an actor.
         var own: [PartitionID: [ItemSpace: [[UInt8]: [UInt8]]]] = [:]
-        var namedSpaces: Set<ItemSpace> = []
+        var usedSpaces: Set<ItemSpace> = []
     }
 
-    private struct Live {
+    private struct MutableState {
         var tables = Tables()
         var records = 0
         var recordBytes = 0
@@ -43,7 +43,7 @@ package final class MemoryStore: HostStore {
         var captured: [[UInt8]]?
     }
 
-    private let live = Mutex(Live())
+    private let live = Mutex(MutableState())
     package let identity: StoreIdentity
 
     /// - Parameters:
@@ -105,7 +105,7 @@ package final class MemoryStore: HostStore {
     package func captureRecords() -> [[UInt8]] { live.withLock { exchange(&$0.captured, with: []) ?? [] } }
 
     /// The item spaces of actors that any record has written to or deleted from.
-    package var namedSpaces: Set<ItemSpace> { live.withLock { $0.tables.namedSpaces } }
+    package var usedSpaces: Set<ItemSpace> { live.withLock { $0.tables.usedSpaces } }
 
     /// Overwrites every actor's state, to simulate data from another version of the program.
     package func overwriteStates(with state: [UInt8]) {
@@ -306,10 +306,10 @@ extension MemoryStore.Tables {
         case .set(.input, let value): rows[partition]?[id]?.stored.input = value
         case .wake(let time): rows[partition]?[id]?.stored.wakeAt = time
         case .put(let space, let item, let value):
-            namedSpaces.insert(space)
+            usedSpaces.insert(space)
             rows[partition]?[id]?.items[space, default: [:]][item] = value
         case .delete(let space, _), .deleteRange(let space, _, _):
-            namedSpaces.insert(space)
+            usedSpaces.insert(space)
             if var items = rows[partition]?[id]?.items {
                 Self.delete(operation, from: &items)
                 rows[partition]?[id]?.items = items

@@ -5,7 +5,7 @@ import Synchronization
 /// One node's view of a `MemoryStore` that several test nodes share. It accepts records only for the
 /// partitions and epochs that the node owns.
 package final class NodeStore: HostStore {
-    private struct Live {
+    private struct MutableState {
         var epochs: [PartitionID: Epoch] = [:]
         var held: [SealedRecord] = []
         var onEvents: (@Sendable ([PartitionEvent]) -> Void)?
@@ -14,7 +14,7 @@ package final class NodeStore: HostStore {
 
     private let base: MemoryStore
     private let holds: Bool
-    private let live = Mutex(Live())
+    private let live = Mutex(MutableState())
 
     /// Creates a view of `base`. If `holds` is true, records stay uncommitted until `release` is called, so
     /// that a failover can lose them.
@@ -56,7 +56,7 @@ package final class NodeStore: HostStore {
     /// Commits the pending records.
     package func release() { live.withLock { commit(&$0) } }
 
-    private func commit(_ live: inout Live) {
+    private func commit(_ live: inout MutableState) {
         guard !live.held.isEmpty else { return }
         base.append(live.held)
         let marks = live.held.map { DurableMark(partition: $0.partition, position: $0.position) }

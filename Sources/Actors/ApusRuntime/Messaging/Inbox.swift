@@ -57,7 +57,7 @@ final class Inbox {
         var isHeld = false
         if case .perform(let start) = core.verdict(on: batch) {
             for index in start..<batch.messages.count where !isHeld {
-                guard batch.flow == .answer || partition.outbox.hasRoomForAnswer(to: batch.source) else {
+                guard batch.flow == .answer || partition.outbox.hasRoomForResponse(to: batch.source) else {
                     isHeld = true
                     continue
                 }
@@ -105,7 +105,7 @@ final class Inbox {
             return .performed
         }
         do {
-            return message.isAnswer ? try takeAnswer(message, place) : try request(message, place)
+            return message.isAnswer ? try receiveResponse(message, place) : try request(message, place)
         } catch let error as ActorError {
             if error == .storeUnavailable { return .failed }
             // No caller can repeat a creation whose `onCreate` found the outbox full.
@@ -305,12 +305,12 @@ final class Inbox {
         shard.counters.messagesUndelivered += 1
     }
 
-    private func takeAnswer(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
+    private func receiveResponse(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
         if case .actor(let actor) = try partition.actors.find(message.target), actor.id == message.actorID {
             guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
             switch message.content {
             case .answer(let number, let reply):
-                if try actor.run.calls.takeAnswer(to: number, from: place.source, reply, { note(place) }) {
+                if try actor.run.calls.receiveResponse(to: number, from: place.source, reply, { note(place) }) {
                     return .performed
                 }
             case .returned(let queue, let body, let error):

@@ -59,7 +59,7 @@ final class Outbox {
         return nil
     }
 
-    func hasRoomForAnswer(to source: PartitionID) -> Bool {
+    func hasRoomForResponse(to source: PartitionID) -> Bool {
         core.hasRoom(for: 1, 0, to: source, flow: .answer)
     }
 

@@ -21,7 +21,7 @@ final class StoredCalls {
     private var suspended: [ActorAddress: (count: Int, position: LogPosition)] = [:]
     /// The actors whose stored calls could not be read and are reread when the timer fires. A nil element
     /// means all actors.
-    private var unread: Set<ActorAddress?> = []
+    private var targetsToReload: Set<ActorAddress?> = []
     /// The IDs of the calls whose action or queue the deployed code does not declare.
     private var undeliverable: Set<[UInt8]> = []
     /// Calls that failed with a temporary error, and are retried when the timer fires.
@@ -50,7 +50,7 @@ final class StoredCalls {
     func storeForOtherCode(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool {
         // Earlier releases neither deliver stored messages nor mark unregistered targets.
         guard shard.store.formatVersion >= .v4,
-            waitsForCode(message, place, because: incompatibility(of: message, after: error))
+            deferIfUndeclared(message, place, because: incompatibility(of: message, after: error))
         else { return false }
         store(message, place)
         return true
@@ -98,7 +98,7 @@ final class StoredCalls {
                 }
             }
         } catch let error as StoreError where error.isTransient {
-            unread.insert(address)
+            targetsToReload.insert(address)
             partition.retryRead(of: ComponentTimer.storedCalls.id, after: error)
         } catch {
             shard.logger.error(
@@ -107,7 +107,7 @@ final class StoredCalls {
     }
 
     func timerFired() {
-        for address in exchange(&unread, with: []) { repeatStoredCalls(to: address) }
+        for address in exchange(&targetsToReload, with: []) { repeatStoredCalls(to: address) }
         for (message, source, number) in exchange(&retries, with: []) {
             let place = place(from: source, number)
             shard.post { place.partition.calls.perform(message, place) }
@@ -165,7 +165,7 @@ final class StoredCalls {
         }
         if let kind = shard.kinds[message.target.kind.name] {
             let missing = PendingWork(message)?.missingDeclaration(in: kind)
-            if waitsForCode(message, place, because: missing) { return }
+            if deferIfUndeclared(message, place, because: missing) { return }
             operation = kind.names.resolve(operation)
         }
         var request = ActorRequest(
@@ -186,7 +186,7 @@ final class StoredCalls {
             place.partition.shard.executor.perform { place.partition.calls.end(message, place, result) }
         }
         (work.parent, work.sender) = (child?.parent, message.sender)
-        work.workName = message.workHash.map { TurnOperation.itemID($0) + (message.isOneWay ? place.id : []) }
+        work.workID = message.workHash.map { TurnOperation.itemID($0) + (message.isOneWay ? place.id : []) }
         shard.handle(work)
         if case .getOrCreate = operation { shard.live.capacity.starts.noteCreation(in: partition) }
     }
@@ -203,7 +203,7 @@ final class StoredCalls {
     }
 
     /// Leaves a call or a message stored if there is a reason. The next owner repeats it.
-    private func waitsForCode(
+    private func deferIfUndeclared(
         _ message: ActorMessage, _ place: InboxPosition, because reason: String?
     ) -> Bool {
         guard let reason, undeliverable.count < shard.settings.waitersMax || undeliverable.contains(place.id)
@@ -244,7 +244,7 @@ final class StoredCalls {
             }
         }
         if case .failure(let error) = result,
-            waitsForCode(message, place, because: incompatibility(of: message, after: error))
+            deferIfUndeclared(message, place, because: incompatibility(of: message, after: error))
         {
             return
         }

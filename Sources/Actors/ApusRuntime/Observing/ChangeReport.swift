@@ -6,7 +6,7 @@ import ApusWorkflowCore
 struct ActorView {
     /// The actor's identifier; 0 if the actor does not exist.
     var actorID: UInt64 = 0
-    var steeredAt: UInt64 = 0
+    var lastCommandTime: UInt64 = 0
     /// The time of the snapshot, in partition time.
     var now: UInt64 = 0
     /// Whether the actor has pending operations, which cannot be reported until they are recorded.
@@ -49,7 +49,7 @@ struct ChangeReport {
         self.entries = entries.sorted { ($0.recordedAt, $0.sequence) < ($1.recordedAt, $1.sequence) }
         self.cancelled = cancelled
         self.retained = retained
-        end = ChangeCursor(actorID: view.actorID, steeredAt: view.steeredAt)
+        end = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
         // Keep the cursor at `newest` while more entries can still get that timestamp. This may resend
         // entries, but never skips one.
         end.time = view.hasPendingOperations || newest >= view.now ? newest : newest + 1
@@ -60,7 +60,7 @@ struct ChangeReport {
         let newest = history.map(\.recordedAt).max() ?? 0
         let cancelled = ActorDescription.cancelledBranches(history)
         let retained = ObservedActor.sequences(of: history)
-        let here = ChangeCursor(actorID: view.actorID, steeredAt: view.steeredAt)
+        let here = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
         guard let place, place.hasSameHistory(as: here) else {
             self.init(view, history, cancelled: cancelled, retained: retained, newest: newest)
             return

@@ -28,22 +28,22 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
     var actorID: UInt64 = 0
     /// The time of the last management command. A command can delete entries and reuse their numbers, so an
     /// observer that missed one receives the full history again.
-    var steeredAt: UInt64 = 0
+    var lastCommandTime: UInt64 = 0
     /// The modification time up to which the observer has received entries. `sequence` breaks ties.
     var time: UInt64 = 0
     var sequence: UInt64 = 0
 
-    init(actorID: UInt64 = 0, steeredAt: UInt64 = 0) {
+    init(actorID: UInt64 = 0, lastCommandTime: UInt64 = 0) {
         self.actorID = actorID
-        self.steeredAt = steeredAt
+        self.lastCommandTime = lastCommandTime
     }
 
     init?(_ text: String) {
         guard let numbers = text.dottedNumbers(4) else { return nil }
-        (actorID, steeredAt, time, sequence) = (numbers[0], numbers[1], numbers[2], numbers[3])
+        (actorID, lastCommandTime, time, sequence) = (numbers[0], numbers[1], numbers[2], numbers[3])
     }
 
-    var description: String { "\(actorID).\(steeredAt).\(time).\(sequence)" }
+    var description: String { "\(actorID).\(lastCommandTime).\(time).\(sequence)" }
 
     func isBefore(_ entry: HistoryEntry) -> Bool {
         (time, sequence) < (entry.recordedAt, entry.sequence)
@@ -51,7 +51,7 @@ struct ChangeCursor: Hashable, LosslessStringConvertible {
 
     /// Whether both cursors refer to the same history, so that an incremental update is enough.
     func hasSameHistory(as other: ChangeCursor) -> Bool {
-        actorID == other.actorID && steeredAt == other.steeredAt
+        actorID == other.actorID && lastCommandTime == other.lastCommandTime
     }
 }
 

@@ -16,7 +16,7 @@ final class ObservedActor {
     let actorID: UInt64
     var phase = Phase.idle
     /// The time of the last management command, as of the last notification.
-    var steeredAt: UInt64 = 0
+    var lastCommandTime: UInt64 = 0
     /// The actor's JSON description, as sent in the last notification.
     var document: [UInt8] = []
     /// The sequence numbers that are still in the history.

@@ -50,7 +50,7 @@ final class Observers {
         forget(address)
         let actor = ObservedActor(actorID: view.actorID)
         actor.reset(history)
-        (actor.document, actor.steeredAt) = (view.document, view.steeredAt)
+        (actor.document, actor.lastCommandTime) = (view.document, view.lastCommandTime)
         observed[address] = actor
         if view.actorID > 0 { addresses[ActorID(rawValue: view.actorID)] = address }
     }
@@ -141,7 +141,7 @@ final class Observers {
             // The phase stays `due` during this call, because the view can append a record itself.
             let isSent = try sendChanges(of: actor, at: address)
             observed[address]?.phase = isSent ? .throttled(hasChanged: false) : .idle
-            if isSent { pause(address, for: shard.settings.observingPause) }
+            if isSent { pause(address, for: shard.settings.observerThrottleInterval) }
         } catch {
             shard.logger.error("stopped observing \(address): \(error)")
             for observer in partition.subscriptions.takeObservers(of: address) {
@@ -154,7 +154,7 @@ final class Observers {
     private func sendChanges(of actor: ObservedActor, at address: ActorAddress) throws -> Bool {
         let view = try view(of: address)
         var report: ChangeReport
-        if view.actorID != actor.actorID || view.steeredAt != actor.steeredAt || actor.isLost {
+        if view.actorID != actor.actorID || view.lastCommandTime != actor.lastCommandTime || actor.isLost {
             let history = try view.history()
             report = ChangeReport(view, history: history, after: nil)
             track(view, history, at: address)
@@ -210,7 +210,7 @@ final class Observers {
                 Payload(encoding: try DescribedActor.stored(stored, partition).description()).bytes
         }
         let (id, lineage) = (ActorID(rawValue: view.actorID), run?.lineage ?? RunLineage())
-        (view.steeredAt, view.lineage) = (run?.steering.last?.time ?? 0, lineage)
+        (view.lastCommandTime, view.lineage) = (run?.steering.last?.time ?? 0, lineage)
         view.run = LiveActor.runName(shard.store.identity, address, id, lineage)
         view.history = { [self] in
             // The history is not in memory if the run has ended or the actor is still loading.

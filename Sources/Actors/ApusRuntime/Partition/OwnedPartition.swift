@@ -193,13 +193,13 @@ final class OwnedPartition: @unchecked Sendable {
         do { _ = try shard.store.items(of: .partition, in: id, space: .inbox) } catch {
             if error.isTransient { return retryRead(of: .partition, after: error) }
         }
-        guard hasNoUnfinishedRecord() else { return }
+        guard recoverSplitRecord() else { return }
         phase = .serving
         if exchange(&isTakenOver, with: true) {
             shard.courier.due.insert(id)
         } else {
             loadMessaging()
-            shard.partitions.startsLeft.subtract(1, ordering: .relaxed)
+            shard.partitions.pendingStartCount.subtract(1, ordering: .relaxed)
         }
         scheduleWakes()
         connections.start()
@@ -214,7 +214,7 @@ final class OwnedPartition: @unchecked Sendable {
 
     /// Returns whether serving can start. If the previous owner left a split record incomplete, finishes it
     /// and returns false; `catchUp` runs again when the state store has applied the result.
-    private func hasNoUnfinishedRecord() -> Bool {
+    private func recoverSplitRecord() -> Bool {
         let staged: [StoredItem]
         do { staged = try shard.store.items(of: .partition, in: id, space: SplitRecord.space) } catch {
             if error.isTransient { retryRead(of: .partition, after: error) }
@@ -251,7 +251,7 @@ final class OwnedPartition: @unchecked Sendable {
             for due in try shard.store.wakeTimes(in: id) {
                 let time = due.wakeAt == WakeTime.nextStart.stored ? 0 : due.wakeAt
                 if time <= shard.reading.wall.rawValue, overdue.insert(due.id).inserted {
-                    shard.partitions.startsLeft.add(1, ordering: .relaxed)
+                    shard.partitions.pendingStartCount.add(1, ordering: .relaxed)
                 }
                 timers.schedule(due.id, at: time)
             }
@@ -261,8 +261,8 @@ final class OwnedPartition: @unchecked Sendable {
         shard.checkTimersSoon()
     }
 
-    func noteWoken(_ actor: ActorID) {
-        if overdue.remove(actor) != nil { shard.partitions.startsLeft.subtract(1, ordering: .relaxed) }
+    func markWoken(_ actor: ActorID) {
+        if overdue.remove(actor) != nil { shard.partitions.pendingStartCount.subtract(1, ordering: .relaxed) }
     }
 
     /// Reschedules a timer for one second later, after a transient failure to read the state store.
@@ -277,9 +277,9 @@ final class OwnedPartition: @unchecked Sendable {
     func end() {
         (phase, awaitingApply) = (.over, [])
         let starts = exchange(&overdue, with: []).count + (isTakenOver ? 0 : 1)
-        shard.partitions.startsLeft.subtract(starts, ordering: .relaxed)
+        shard.partitions.pendingStartCount.subtract(starts, ordering: .relaxed)
         shard.round.withdraw(id)
-        actors.loseAll()
+        actors.abortAll()
         claims.end()
         shard.live.capacity.starts.removeAll(of: self)
         for request in open.all { request.reply(.failure(.moved)) }

@@ -14,7 +14,7 @@ final class PartitionTable {
     var handingOver: Set<PartitionID> = []
     /// The number of partitions that are not serving yet plus the number of overdue actors not yet woken. Any
     /// thread may read it.
-    let startsLeft = Atomic<Int>(0)
+    let pendingStartCount = Atomic<Int>(0)
     var onServing: (PartitionID) -> Void = { _ in }
     /// Requests a backfill of the missing search attributes of a partition's stored actors.
     var requestBackfill: (PartitionID) -> Void = { _ in }
@@ -35,7 +35,7 @@ final class PartitionTable {
             switch event {
             case .standDown(let id, let epoch):
                 if let partition = byID[id], partition.epoch <= epoch { byID.removeValue(forKey: id)?.end() }
-            case .lead where shard.isStopping: startsLeft.subtract(1, ordering: .relaxed)
+            case .lead where shard.isStopping: pendingStartCount.subtract(1, ordering: .relaxed)
             case .lead(let id, let epoch, let end):
                 byID.removeValue(forKey: id)?.end()
                 byID[id] = OwnedPartition(id: id, end: end, epoch: epoch, shard: shard)

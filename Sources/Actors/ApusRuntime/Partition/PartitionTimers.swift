@@ -8,7 +8,7 @@ final class PartitionTimers {
     private unowned let partition: OwnedPartition
     private var timers = TimerCore<ActorID>()
     /// The deadline that is registered with the shard.
-    private var reported: UInt64?
+    private var registeredDeadline: UInt64?
 
     init(_ partition: OwnedPartition) { self.partition = partition }
 
@@ -27,15 +27,15 @@ final class PartitionTimers {
 
     /// Removes the earliest timer if it is due. Call this after the shard has removed the reported deadline.
     func popDue(_ now: UInt64) -> ActorID? {
-        reported = nil
+        registeredDeadline = nil
         defer { report() }
         return timers.popDue(now)
     }
 
     private func report() {
         let next = timers.next()
-        guard next != reported, !partition.isOver else { return }
-        reported = next
+        guard next != registeredDeadline, !partition.isOver else { return }
+        registeredDeadline = next
         if let next {
             partition.shard.timers.schedule(partition.id, at: next)
         } else {

@@ -60,7 +60,7 @@ final class ActionPart: ActorPart, ActionOwner {
             let error = host.turns.publicError(error, of: place.description)
             // Store errors thrown by user code, so that a delayed duplicate cannot succeed after the client
             // has seen the request fail (A13). Other errors are not stored, so the request can be retried.
-            guard error.isOfUserCode, request.request.identity != nil, !isQuery(),
+            guard error.isFromUserCode, request.request.identity != nil, !isQuery(),
                 ReplyRecord.encode(.failure(error)).count <= RecordedValue.bytesMax
             else { return host.replyToRead(request, with: .failure(error)) }
             deduplication.respond(to: request, with: .failure(error), host)
@@ -131,7 +131,7 @@ final class ActionPart: ActorPart, ActionOwner {
             let error = host.turns.publicError(error, of: "action \(action.name)")
             remove(action, cancelling: false, host)
             for request in action.requests {
-                host.replyToRead(request, with: .failure(request.isStoredCall ? error.thrownByCode : error))
+                host.replyToRead(request, with: .failure(request.isStoredCall ? error.markedAsThrownByAction : error))
             }
         }
     }
@@ -268,14 +268,14 @@ private struct TurnNameReused: Error, CustomStringConvertible {
 extension ActorError {
     /// This error, marked as thrown by the action if it is a node error. Without the mark, a stored call
     /// would mistake a nested call's failure for a local rejection and be retried.
-    fileprivate var thrownByCode: ActorError {
+    fileprivate var markedAsThrownByAction: ActorError {
         guard group == "node" else { return self }
         var error = self
         error.metadata["thrownBy"] = "action"
         return error
     }
 
-    fileprivate var isOfUserCode: Bool {
+    fileprivate var isFromUserCode: Bool {
         group == "user" || group == ActorError.internalError.group && code == ActorError.internalError.code
     }
 }

@@ -139,7 +139,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     func timerFired(at time: Timestamp, _ host: any PartHost) {
         guard let deadline, deadline <= time, let host = host as? any ConnectionHost else { return }
         isTimerSuspended = true
-        host.inNextRound { self.runHooks(host) }
+        host.scheduleNextRound { self.runHooks(host) }
     }
 
     private func runHooks(_ host: any ConnectionHost) {

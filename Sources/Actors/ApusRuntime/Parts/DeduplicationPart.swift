@@ -10,7 +10,7 @@ import Logging
 /// requests in the meantime, reading individual keys from storage as needed.
 final class DeduplicationPart: ActorPart {
     /// The result of looking up a request.
-    enum Repetition: Equatable {
+    enum DuplicateCheck: Equatable {
         case new
         case answered
         /// The request has queued this message before, and the message is not completed yet.
@@ -49,7 +49,7 @@ final class DeduplicationPart: ActorPart {
 
     private func loadNextPage(_ host: any PartHost) {
         isLoading = true
-        host.inNextRound { [self] in
+        host.scheduleNextRound { [self] in
             isLoading = false
             guard host.isActive else { return }
             do { try readPage(host) } catch {
@@ -66,7 +66,7 @@ final class DeduplicationPart: ActorPart {
 
     /// Takes over the entries of a destroyed actor with the same address, and returns their operations.
     func inherit(from tombstone: Tombstone) -> [TurnOperation] {
-        let inherited = tombstone.memory.inheritance(
+        let inherited = tombstone.memory.inheritedEntries(
             bytesMax: Tombstone.inheritedBytesMax, Tombstone.surviving)
         core = inherited.core
         return inherited.changes.map(TurnOperation.init)
@@ -127,7 +127,7 @@ final class DeduplicationPart: ActorPart {
     }
 
     /// Looks up a request, and replies if it has a stored response or misuses its key.
-    func replyIfDuplicate(_ request: ShardRequest, running: ActorRequest?, _ host: any PartHost) -> Repetition
+    func replyIfDuplicate(_ request: ShardRequest, running: ActorRequest?, _ host: any PartHost) -> DuplicateCheck
     {
         guard let identity = request.request.identityInActor else { return .new }
         do {
@@ -149,7 +149,7 @@ final class DeduplicationPart: ActorPart {
 
     private func repeatResponse(
         _ outcome: DeduplicationCore.Outcome, to request: ShardRequest, _ host: any PartHost
-    ) -> Repetition {
+    ) -> DuplicateCheck {
         host.count(\.repliesRepeated)
         switch outcome {
         case .destroyed: request.reply(.failure(.destroyed(host.address)))

@@ -49,7 +49,7 @@ protocol PartHost: AnyObject {
     /// Sets the actor's timer after a change to the `deadline` of a part.
     func deadlinesChanged()
     /// Calls `body` in a later round of the shard, between turns.
-    func inNextRound(_ body: @escaping () -> Void)
+    func scheduleNextRound(_ body: @escaping () -> Void)
     /// Increments a metric.
     func count(_ counter: WritableKeyPath<HostCounters, UInt64>)
 }

@@ -123,7 +123,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             turn.hasMessages = true
             // If a storage read fails, queue the message rather than lose it or fail the turn.
             if (try? host.rejectsMessages) == true, (try? outbox.loadUndelivered(host)) != nil {
-                turn.operations += keepUndelivered(message, host)
+                turn.operations += storeUndelivered(message, host)
             } else if let queued = enqueue(message, host) {
                 turn.operations +=
                     [.put(queued)] + rememberKey(message.options.deduplicationKey, of: queued, host)
@@ -136,7 +136,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Stores a message as undelivered because the run has ended. The sending turn still succeeds.
-    private func keepUndelivered(_ message: OutgoingMessage, _ host: any PartHost) -> [TurnOperation] {
+    private func storeUndelivered(_ message: OutgoingMessage, _ host: any PartHost) -> [TurnOperation] {
         host.logger.error(
             "\(host.address) sent a message to its own queue \"\(message.queue)\" after its run ended")
         let undelivered = UndeliveredMessage(
@@ -350,7 +350,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
 
     /// Returns whether a received message must be tracked until it is completed, because it expects a reply
     /// or its queue has retries or a dead-letter queue.
-    func staysOpen(_ message: TakenMessage, _ host: any PartHost) -> Bool {
+    func requiresCompletion(_ message: TakenMessage, _ host: any PartHost) -> Bool {
         let queue = host.kind.queues[message.queue]
         return message.requester != nil || queue?.isCompletable ?? false || queue?.rules.attempts ?? 1 > 1
             || queue?.rules.deadLetter != nil

@@ -14,9 +14,9 @@ final class RetentionPart: ActorPart {
     /// The last-use time most recently written by this activation.
     private var storedUse: Timestamp?
     /// Whether the actor is exempt; nil until this is read from storage, which most activations never need.
-    private var knownKept: Bool? = false
+    private var cachedIsKept: Bool? = false
 
-    func restore(_ host: any PartHost) { knownKept = nil }
+    func restore(_ host: any PartHost) { cachedIsKept = nil }
 
     // MARK: Last use
 
@@ -47,14 +47,14 @@ final class RetentionPart: ActorPart {
     // MARK: Exemption
 
     func isKept(_ host: any PartHost) throws -> Bool {
-        let isKept = try knownKept ?? (host.storage.item(RetentionItem.keptID, in: .retention) != nil)
-        knownKept = isKept
+        let isKept = try cachedIsKept ?? (host.storage.item(RetentionItem.keptID, in: .retention) != nil)
+        cachedIsKept = isKept
         return isKept
     }
 
     /// Returns the operation that sets or removes the exemption.
     func setKept(_ isKept: Bool, _ host: any PartHost) -> TurnOperation {
-        knownKept = isKept
+        cachedIsKept = isKept
         guard isKept else { return .delete(.retention, id: RetentionItem.keptID) }
         return .put(.retention, id: RetentionItem.keptID, RetentionItem.encode(host.now.rawValue))
     }
@@ -70,7 +70,7 @@ final class RetentionPart: ActorPart {
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
-        guard let isKept = effects.isKept, isKept != knownKept else { return }
+        guard let isKept = effects.isKept, isKept != cachedIsKept else { return }
         turn.operations.append(setKept(isKept, host))
     }
 }

@@ -16,7 +16,7 @@ protocol ScheduleHost: TurnHost {
     /// Prepares a request from the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp, workName: [UInt8]?,
+        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void
 }
@@ -102,14 +102,14 @@ final class SchedulePart: ActorPart {
         let earlier = table.schedules
         guard var turn = perform() else { return nil }
         guard turn.hasSchedules else { return turn }
-        let changes = table.keepTimes(of: earlier, at: host.now, namingWork: host.admission.version >= .v3)
+        let changes = table.preserveDueTimes(of: earlier, at: host.now, includingWorkID: host.admission.version >= .v3)
         turn.operations += changes.operations
         return turn
     }
 
     /// Corrects and records the due times after the rules of a time zone have changed.
-    func followZoneRules(_ host: any PartHost) {
-        let changes = table.isEmpty ? [] : table.followZoneRules(at: host.now)
+    func applyTimeZoneChanges(_ host: any PartHost) {
+        let changes = table.isEmpty ? [] : table.applyTimeZoneChanges(at: host.now)
         guard !changes.isEmpty else { return }
         host.record(changes.operations) {}
         host.deadlinesChanged()
@@ -148,7 +148,7 @@ final class SchedulePart: ActorPart {
             postponedUntil = host.now + .seconds(1)
             return
         }
-        guard let due = table.next(at: time, namingWork: host.admission.version >= .v3) else { return }
+        guard let due = table.next(at: time, includingWorkID: host.admission.version >= .v3) else { return }
         host.touch()
         switch due {
         case .pass(let changes): host.record(changes.operations) {}
@@ -188,13 +188,13 @@ final class SchedulePart: ActorPart {
     /// Records the start of an asynchronous action, and performs it as a request with an idempotency key.
     /// After a crash, the action therefore continues after its completed turns (A13).
     private func begin(_ firing: Firing, _ advance: [TurnOperation], _ host: any ScheduleHost) {
-        let actor = firing.namesWork ? host.origin : host.id.rawValue
+        let actor = firing.keyIncludesWorkID ? host.origin : host.id.rawValue
         let key = "\(RequestIdentityID.firingKeyPrefix)\(actor) \(firing.number)"
         let request = ActorRequest(
             target: host.address, operation: .action(firing.action, input: Payload(firing.input)),
             identity: .key(key))
-        let work = firing.workName.map { $0 + key.utf8 }
-        let perform = host.prepareOwnRequest(request, scheduledAt: firing.due, workName: work) {
+        let work = firing.workID.map { $0 + key.utf8 }
+        let perform = host.prepareOwnRequest(request, scheduledAt: firing.due, workID: work) {
             self.ended(firing, $0, host)
         }
         host.record(advance + table.started(firing).operations, perform)

@@ -190,7 +190,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         uncommittedBytes += operations.byteCount
         if !isFlushing, let host = host as? any StreamHost {
             isFlushing = true
-            host.inNextRound { self.flush(host) }
+            host.scheduleNextRound { self.flush(host) }
         }
         return operations
     }
@@ -198,7 +198,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     private func flush(_ host: any StreamHost) {
         guard host.id != .partition else {
             // The actor is still being created, or its creation has failed.
-            if host.isActive { host.inNextRound { self.flush(host) } }
+            if host.isActive { host.scheduleNextRound { self.flush(host) } }
             return
         }
         // An actor that is leaving memory writes nothing more. Its next activation notifies the readers.
@@ -228,7 +228,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         unapplied.removeFirst(count)
         uncommittedBytes -= byteCount
         if isFlushing {
-            host.inNextRound { self.flush(host) }
+            host.scheduleNextRound { self.flush(host) }
         } else if wakeTime != nil {
             host.deadlinesChanged()
         }

@@ -197,7 +197,7 @@ struct Activation: ActorProcedure {
             return actor.arm()
         }
         run.wake(hasStalledHere: partition.actors.stalled.contains(actor.id)) {
-            if !actor.isParked { parts.schedules.followZoneRules(actor) }
+            if !actor.isParked { parts.schedules.applyTimeZoneChanges(actor) }
             performWakeHook()
             actor.compatibility.reviewPendingWork()
         }

@@ -23,7 +23,7 @@ struct CodeFaults: ActorProcedure {
             parts.traces.turnTrapped()
             let (caller, isAction) = (actor.turnCaller, actor.turn?.isAction ?? false)
             // End the turn here, because the thread that started it will never return.
-            actor.endTurnWithoutThread { if let caller { answer(caller, isAction: isAction) } }
+            actor.endTurnWithoutThread { if let caller { notifyCaller(caller, isAction: isAction) } }
         }
         // A running turn must end before the next activation begins.
         actor.whenFree {
@@ -34,7 +34,7 @@ struct CodeFaults: ActorProcedure {
 
     /// Reports a trap or a hang to the caller of the turn.
     /// - Parameter isAction: whether the requested action itself failed, rather than code that ran before it.
-    private func answer(_ caller: TurnCaller, isAction: Bool) {
+    private func notifyCaller(_ caller: TurnCaller, isAction: Bool) {
         switch caller {
         case .request(let request):
             guard isAction, request.request.identity != nil else {

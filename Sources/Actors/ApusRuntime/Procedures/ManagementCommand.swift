@@ -66,7 +66,7 @@ struct ManagementCommand {
         case .pause: return try commands.pause()
         case .resume: return try commands.resume()
         case .rewind(let step, let isPreview): return try commands.rewind(to: step, isPreview: isPreview)
-        case .restart(let input): if !waitsForRelease() { return try commands.restart(input: input?.bytes) }
+        case .restart(let input): if !deferIfParked() { return try commands.restart(input: input?.bytes) }
         case .recover: return try recover(commands)
         case .retryNow: return try commands.retryNow()
         case .cancelMessage(let number, let queue):
@@ -80,13 +80,13 @@ struct ManagementCommand {
             }
             // An ended run may still need cancelling if a suspended call is about to restart it.
             let isMoot = actor.hasRunEnded && !actor.partition.calls.hasSuspended(to: actor.address)
-            if isMoot || !waitsForRelease() { return try commands.cancel(rollback: rollback) }
+            if isMoot || !deferIfParked() { return try commands.cancel(rollback: rollback) }
         case .park: return park()
         case .release: return try release()
         case .keep: return try setKept(true)
         case .unkeep: return try setKept(false)
         case .readImage(let piece):
-            if !waitsForStateStore() { return try ImageRestore(actor: actor).readImage(piece) }
+            if !deferUntilApplied() { return try ImageRestore(actor: actor).readImage(piece) }
         case .restore(let piece, let source):
             try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: confirm)
         case .unschedule(let name):
@@ -100,7 +100,7 @@ struct ManagementCommand {
 
     /// Suspends a command from another run until the actor is released, because that run cannot retry it.
     /// Returns whether the command was handled this way.
-    private func waitsForRelease() -> Bool {
+    private func deferIfParked() -> Bool {
         guard request.isStoredCall, let parking else { return false }
         actor.rejectParked(request, .parked(actor.address, parking))
         return true
@@ -108,7 +108,7 @@ struct ManagementCommand {
 
     /// Defers the command until the state store has applied the actor's records. Returns false if it already
     /// has.
-    private func waitsForStateStore() -> Bool {
+    private func deferUntilApplied() -> Bool {
         let (partition, request) = (actor.partition, request)
         guard actor.appliedPosition < actor.lastPosition else { return false }
         partition.whenApplied(actor.lastPosition) {

@@ -23,10 +23,10 @@ final class ExpirySweep {
     /// The expiry rule of each kind; nil until the partition's items are read.
     private var rules: [String: ExpiryRule]?
     /// Rule changes that are deferred until the first actor exists, so that an empty partition needs no file.
-    private var unstored: [TurnOperation] = []
+    private var pendingRuleChanges: [TurnOperation] = []
     private var upcoming = TimerCore<ActorID>()
     /// The kinds that remain to be scanned. The last element is being scanned now.
-    private var unscanned: [String] = []
+    private var kindsToScan: [String] = []
     private var cursor: ActorAddress?
     private var nextScan: UInt64?
     /// The earliest next attempt for each actor whose `onDestroy` has failed after a fixed period.
@@ -36,7 +36,7 @@ final class ExpirySweep {
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
     /// When `step` next has work, in microseconds since 1970.
-    var due: UInt64? { unscanned.isEmpty ? [nextScan, upcoming.next()].compactMap { $0 }.min() : 0 }
+    var due: UInt64? { kindsToScan.isEmpty ? [nextScan, upcoming.next()].compactMap { $0 }.min() : 0 }
 
     private var now: Timestamp { partition.now(shard.reading) }
 
@@ -75,15 +75,15 @@ final class ExpirySweep {
                 ExpiryRule(kind: $0, start: start, partition: partition.id, store: shard.store)
             }
         }
-        unstored = changes
+        pendingRuleChanges = changes
         if partition.position > .zero { storeRules() }
         return rules
     }
 
     /// Writes the deferred rule changes. Call this after creating an actor.
     func storeRules() {
-        if !unstored.isEmpty {
-            partition.record(exchange(&unstored, with: []).map(TurnOperation.ofPartition))
+        if !pendingRuleChanges.isEmpty {
+            partition.record(exchange(&pendingRuleChanges, with: []).map(TurnOperation.ofPartition))
         }
     }
 
@@ -139,7 +139,7 @@ final class ExpirySweep {
         var due: [ActorID] = []
         while due.count < Self.actorsPerStep, let id = upcoming.popDue(now.rawValue) { due.append(id) }
         guard due.isEmpty else { return due }
-        if unscanned.isEmpty {
+        if kindsToScan.isEmpty {
             guard let time = nextScan, time <= now.rawValue else { return [] }
             nextScan = nil
             retries = retries.filter { $0.value > time }
@@ -147,16 +147,16 @@ final class ExpirySweep {
                 start()
                 return []
             }
-            unscanned = rules.keys.sorted(by: >)
+            kindsToScan = rules.keys.sorted(by: >)
         }
-        guard let kind = unscanned.last else { return [] }
+        guard let kind = kindsToScan.last else { return [] }
         var actors: [StoredActor] = []
         do {
             actors = try shard.store.heads(
                 in: partition.id, kind: kind, limit: Self.actorsPerStep, after: cursor)
         } catch { retryLater(after: error) }
         cursor = actors.count < Self.actorsPerStep ? nil : actors.last?.address
-        if cursor == nil { unscanned.removeLast() }
+        if cursor == nil { kindsToScan.removeLast() }
         return actors.filter(scheduleUnlessOverdue).map(\.id)
     }
 

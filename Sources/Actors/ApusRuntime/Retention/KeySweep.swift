@@ -19,7 +19,7 @@ final class KeySweep {
     private(set) var due: UInt64
     private var cursor: ActorAddress?
     /// A stack of the current page's remaining actors, each with the ID of its first unread item.
-    private var unswept: [(id: ActorID, from: [UInt8])] = []
+    private var pendingSweep: [(id: ActorID, from: [UInt8])] = []
 
     init(_ partition: OwnedPartition) {
         (self.partition, shard) = (partition, partition.shard)
@@ -29,15 +29,15 @@ final class KeySweep {
     /// Sweeps the next batch of deduplication entries.
     func step() {
         do {
-            if unswept.isEmpty { try readActors() }
+            if pendingSweep.isEmpty { try readActors() }
             var items = 0
-            while items < Self.itemsPerStep, let (id, from) = unswept.popLast() {
+            while items < Self.itemsPerStep, let (id, from) = pendingSweep.popLast() {
                 items += try sweep(id, from: from)
             }
         } catch {
             shard.logger.error("cannot delete expired keys in partition \(partition.id.rawValue): \(error)")
         }
-        if cursor == nil, unswept.isEmpty { due = (shard.reading.wall + Self.interval).rawValue }
+        if cursor == nil, pendingSweep.isEmpty { due = (shard.reading.wall + Self.interval).rawValue }
     }
 
     private func readActors() throws(StoreError) {
@@ -47,7 +47,7 @@ final class KeySweep {
             in: partition.id, kind: nil, limit: Self.actorsPerStep, after: last)
         if actors.count == Self.actorsPerStep { cursor = actors.last?.address }
         // Skip tombstones, which have their own expiry timer.
-        unswept = actors.reversed().filter { !$0.isTombstone }.map { ($0.id, []) }
+        pendingSweep = actors.reversed().filter { !$0.isTombstone }.map { ($0.id, []) }
     }
 
     /// Sweeps one page of an actor's entries.
@@ -65,7 +65,7 @@ final class KeySweep {
             count += page.count
             core.unreadFrom = page.count < Self.itemsPerStep ? nil : page.last.map { $0.id + [0] }
         }
-        if let next = exchange(&core.unreadFrom, with: nil) { unswept.append((id, next)) }
+        if let next = exchange(&core.unreadFrom, with: nil) { pendingSweep.append((id, next)) }
         repeat {
             let deletions = core.sweep(partition.now(shard.reading).rawValue).map(TurnOperation.init)
             if !deletions.isEmpty {

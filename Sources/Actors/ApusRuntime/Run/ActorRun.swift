@@ -148,7 +148,7 @@ struct ActorRun {
     func commands(_ request: RunCommands.Request) -> RunCommands { RunCommands(run: run, request: request) }
     /// Delays a command that abandons steps until the replay has found the steps that a crash interrupted.
     /// - Returns: whether the command must wait for `RunEvent.commandsReady`.
-    func delaysCommand() -> Bool { run.catchUp.delayCommand() }
+    func deferCommandIfReplaying() -> Bool { run.catchUp.delayCommand() }
 }
 
 /// A group of operations to write in one record, and a callback to run after the commit.

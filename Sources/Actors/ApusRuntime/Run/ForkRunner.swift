@@ -188,7 +188,7 @@ struct ForkRunner {
         var operations = run.messages.requeue(from: unfinished)
         operations += run.state.core.interruptSteps(under: node, at: run.now, isFinal: true).map(
             TurnOperation.init)
-        operations += run.state.core.removeNeedlessRollbacks(under: node).map(TurnOperation.deleteEntry)
+        operations += run.state.core.removeUnusedRollbacks(under: node).map(TurnOperation.deleteEntry)
         let ended = scopes(of: fork, ended: true)
         run.state.core.history.digest(branches: ended, at: node)
         let messageBytes = max(64, Self.failureBytesMax / max(1, outcomes.count))

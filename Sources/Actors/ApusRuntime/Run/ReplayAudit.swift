@@ -18,7 +18,7 @@ struct ReplayAudit {
     }
 
     /// The error thrown to roll back a probed turn.
-    private struct Discarded: Error {}
+    private struct ProbeRollback: Error {}
 
     let run: RunContext
 
@@ -88,9 +88,9 @@ struct ReplayAudit {
                 values = [
                     value.bytes, run.host.instance.encodedState, Array("[".utf8) + list + Array("]".utf8),
                 ]
-                throw Discarded()
+                throw ProbeRollback()
             }
-            guard let values else { throw Discarded() }
+            guard let values else { throw ProbeRollback() }
             return values
         }
     }

@@ -103,7 +103,7 @@ struct RunCalls {
     /// Records the response to a call, even if the replay has not reached the call yet, or the run has ended.
     /// - Parameter note: returns an operation for the same record.
     /// - Returns: false if the history has no such call without a response. Nothing is recorded then.
-    func takeAnswer(
+    func receiveResponse(
         to number: UInt64, from source: PartitionID, _ reply: [UInt8], _ note: () -> TurnOperation
     ) throws -> Bool {
         if run.state.core.record.status.hasEnded { try run.execution.loadHistory() }

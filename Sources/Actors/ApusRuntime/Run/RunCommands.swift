@@ -38,8 +38,8 @@ struct RunCommands {
     private func admit(_ command: RunCore.Command) throws(ActorError) -> String? {
         switch run.state.core.verdict(on: command) {
         case .perform, .compensateFirst: return nil
-        case .nothingToDo(let reason): return reason
-        case .notNow(let step):
+        case .noChange(let reason): return reason
+        case .stepInProgress(let step):
             throw ActorError(
                 .notPausable,
                 """
@@ -164,7 +164,7 @@ struct RunCommands {
 
     func rewind(to step: String, isPreview: Bool) throws -> String? {
         // A preview interrupts nothing, so it is allowed even while a non-retryable step is running.
-        if !isPreview || run.state.core.onlyAttempt == nil, let reason = try admit(.rewind) { return reason }
+        if !isPreview || run.state.core.runningUnretryableStep == nil, let reason = try admit(.rewind) { return reason }
         try run.execution.loadHistory()
         let entries = run.state.core.entriesIfInterrupted(at: run.now)
         let plan = try reset.plan(rewindTo: step, in: entries)
@@ -286,7 +286,7 @@ struct RunReset {
 
     fileprivate func plan(rewindTo step: String, in entries: [HistoryEntry]) throws -> RunRewind {
         // Rebuild the history from the entries, because the live history also contains unrecorded operations.
-        var history = run.state.core.record.emptyCore
+        var history = run.state.core.record.emptyHistory
         history.restore(all: entries)
         do throws(RewindRejection) {
             return try history.rewind(to: step, at: run.now.rawValue, isQueued: run.host.queues.mailbox.holds)

@@ -71,7 +71,7 @@ struct RunContext: Sendable {
     ) async throws -> Value {
         try await withUnsafeThrowingContinuation { continuation in
             host.executor.perform {
-                if execution.abandonsCode() { return }
+                if execution.shouldAbandonCall() { return }
                 let call = OpenOperation(continuation, of: host)
                 host.whenFree {
                     do { try start(call) } catch { call.resume(.failure(error)) }
@@ -173,7 +173,7 @@ struct RunContext: Sendable {
     func publishPosition(at node: Node) {
         let branch = state.core.history.branch(of: node)
         state.positions.set(
-            (state.core.history.passedAt(in: branch), state.core.history.inputDigest(in: branch)), of: branch)
+            (state.core.history.replayTime(in: branch), state.core.history.inputDigest(in: branch)), of: branch)
     }
 }
 

@@ -318,7 +318,7 @@ struct RunExecution {
 
     /// Returns whether to leave the current call suspended forever. This stops a closed workflow that catches
     /// every error from retrying endlessly.
-    func abandonsCode() -> Bool {
+    func shouldAbandonCall() -> Bool {
         guard run.state.core.isClosed else { return false }
         run.state.execution.callsAfterEnd += 1
         // Each branch may legitimately call once more.

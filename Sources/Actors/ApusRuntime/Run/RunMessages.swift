@@ -155,10 +155,10 @@ struct RunMessages {
     }
 
     func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
-        run.waits.setLead(true)
+        run.waits.setRunsAhead(true)
         firstWait(on: message.queue).flatMap(run.waits.end)?.taken?([TakenMessage(message)])
         run.host.whenCommitted {
-            run.waits.setLead(false)
+            run.waits.setRunsAhead(false)
             then()
         }
     }
@@ -204,7 +204,7 @@ struct RunMessages {
 
     /// Completes a message. The change is empty during a replay.
     func completion(of taken: Taken, _ reply: [UInt8]) throws -> RunChange {
-        guard let place = completionPlace(taken.node, taken.index) else {
+        guard let place = visitCompletion(taken.node, taken.index) else {
             throw MessageAlreadyCompleted(number: taken.message.number)
         }
         if place.recorded != nil { return RunChange() }
@@ -217,7 +217,7 @@ struct RunMessages {
 
     /// Visits the history node for a message's completion. Returns nil if this execution has already visited
     /// it.
-    func completionPlace(_ node: Node, _ index: Int) -> (node: Node, recorded: HistoryOperation?)? {
+    func visitCompletion(_ node: Node, _ index: Int) -> (node: Node, recorded: HistoryOperation?)? {
         try? run.state.core.history.visit(.iteration(UInt64(index)), kind: .completion, in: node)
     }
 
@@ -225,7 +225,7 @@ struct RunMessages {
 
     /// Records that the run no longer holds a message; nil if that is recorded already.
     private func settle(_ message: TakenMessage, _ node: Node, _ index: Int) -> TurnOperation? {
-        guard let place = completionPlace(node, index), place.recorded == nil else { return nil }
+        guard let place = visitCompletion(node, index), place.recorded == nil else { return nil }
         return run.entry(.completion(message: message.number), at: place.node)
     }
 
@@ -265,7 +265,7 @@ struct RunMessages {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in run.state.core.history.takenMessages(in: scope) {
-            guard queues.staysOpen(message, run.host), let settled = settle(message, node, index) else {
+            guard queues.requiresCompletion(message, run.host), let settled = settle(message, node, index) else {
                 continue
             }
             operations.append(settled)

@@ -11,7 +11,7 @@ struct RunTurns {
         let (node, recorded) = try run.visit(request.name, .turn, in: request.scope)
         switch recorded {
         case .turn(.completed(let value)):
-            if let (_, next, index) = request.answering { _ = run.messages.completionPlace(next, index) }
+            if let (_, next, index) = request.answering { _ = run.messages.visitCompletion(next, index) }
             return call.resume(.success(.recorded(value)))
         case .turn(.failed(let failure)): throw run.steps.error(at: node, failure)
         default: break

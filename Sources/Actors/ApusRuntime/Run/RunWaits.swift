@@ -22,7 +22,7 @@ struct RunWaits {
         /// The open waits that collect a batch.
         fileprivate(set) var batches: [RunCore.Ticket: BatchWindow] = [:]
         /// How many more operations may return before their records are committed (W4).
-        fileprivate var lead = 0
+        fileprivate var runAheadBudget = 0
         private(set) var progressDeadline: UInt64 = 0
 
         /// Sets the deadline, 20 ms from now, by which the waiting run's progress must be recorded.
@@ -128,16 +128,16 @@ struct RunWaits {
     /// Sets whether the next four `next` and `turn` operations may return before they are committed, so that
     /// they share a commit with the message that woke the run. The limit keeps a loop of turns from outpacing
     /// the disk.
-    func setLead(_ hasLead: Bool) { run.state.waits.lead = hasLead ? 4 : 0 }
+    func setRunsAhead(_ hasLead: Bool) { run.state.waits.runAheadBudget = hasLead ? 4 : 0 }
 
     /// Calls `then` after the commit, or immediately if the run may proceed ahead of its commits. That is
     /// safe because steps, replies, events and messages still wait for the commit (R17).
     func afterRecord(_ then: @escaping () -> Void) {
         // Branches resume in the order of their records, which decides a race (W42).
-        guard run.state.waits.lead > 0, run.forks.isEmpty, run.host.isAwake else {
+        guard run.state.waits.runAheadBudget > 0, run.forks.isEmpty, run.host.isAwake else {
             return run.host.whenCommitted(then)
         }
-        run.state.waits.lead -= 1
+        run.state.waits.runAheadBudget -= 1
         then()
     }
 }

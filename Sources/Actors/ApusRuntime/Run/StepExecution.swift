@@ -20,9 +20,9 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     /// Whether the latest attempt is running and its outcome is still needed.
     var isRunning = false
     /// The number of the attempt that has started but not yet suspended; 0 if there is none.
-    var beginning: UInt64 = 0
+    var unsuspendedAttempt: UInt64 = 0
     /// The number of the last abandoned attempt. Its outcome, and those of earlier attempts, are ignored.
-    var abandoned: UInt64 = 0
+    var lastAbandonedAttempt: UInt64 = 0
     /// When the running effect began, in microseconds of `SystemClock.awake`.
     var effectStart: UInt64?
     /// The span of the running effect.
@@ -35,11 +35,11 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var occupiesNode = false
     /// The claim for the limit slot that the attempt holds.
     var claim: StepClaim?
-    var limitPause: Duration?
+    var requestedLimitPause: Duration?
     /// The running attempt, if it has written to a stream.
     var streamWriter: StreamRegistry.Writer?
     /// The number of the last attempt that may no longer write to streams or blobs.
-    var streamsClosed: UInt64 = 0
+    var lastStreamClosedAttempt: UInt64 = 0
     /// Whether the running attempt has written to a blob.
     var holdsBlobs: Bool = false
     var hasOutput: Bool { streamWriter != nil || holdsBlobs }
@@ -87,9 +87,9 @@ extension StepExecution: UserCode {
     }
 
     /// Returns nil, because the step's timeout already limits the attempt.
-    func holdMax(isTurn: Bool) -> Duration? { nil }
+    func blockingTimeLimit(isTurn: Bool) -> Duration? { nil }
 
-    func detached() { if beginning == attempt { runner.startTimeout(of: self) } }
+    func detached() { if unsuspendedAttempt == attempt { runner.startTimeout(of: self) } }
 
     func trapped() { trappedAttempt = attempt }
 
@@ -128,7 +128,7 @@ extension StepExecution: AttemptControl {
 
     func pauseLimit(for delay: Duration, attempt: Int) {
         runner.run.host.executor.perform {
-            if self.isRunning, self.attempt == attempt { self.limitPause = delay }
+            if self.isRunning, self.attempt == attempt { self.requestedLimitPause = delay }
         }
     }
 

@@ -67,7 +67,7 @@ struct StepPermits {
             let goal = RunCore.Wait.Goal.permit(step: path, limits: limit?.keys ?? [])
             _ = run.state.core.wait(
                 for: goal, at: step.request.scope, until: deadline(access), as: step.ticket)
-            began(step.ticket, access)
+            didBeginWait(step.ticket, access)
         }
     }
 
@@ -91,7 +91,7 @@ struct StepPermits {
                 call.resume(.failure(error))
             }
         }
-        began(
+        didBeginWait(
             run.waits.add(
                 .permit(step: path, limits: limit?.keys ?? []), at: scope, until: deadline(access), wait),
             access)
@@ -130,7 +130,7 @@ struct StepPermits {
             throw run.stall(error.stallReason, cause: error)
         }
         let key = keys.joined(separator: "\n").exact
-        if followOwnClaim(for: key) { return .deferred(key: key) }
+        if deferBehindOwnClaim(for: key) { return .deferred(key: key) }
         return claims.add(step: step, limit, of: run.host.id, at: run.host.address).map { .queued($0) }
             ?? .outboxFull
     }
@@ -138,7 +138,7 @@ struct StepPermits {
     /// Returns whether a step must wait behind another claim of this run because the backlog is full. That
     /// claim triggers `resumeDeferred` when it leaves the backlog. It must have the same key, so that a
     /// blocked limit cannot delay unrelated branches.
-    private func followOwnClaim(for key: ExactString) -> Bool {
+    private func deferBehindOwnClaim(for key: ExactString) -> Bool {
         guard run.host.claims?.capacity.isBacklogFull == true,
             let claim = ownClaims.first(where: {
                 $0.phase != .running && $0.record.keys.joined(separator: "\n").exact == key
@@ -150,7 +150,7 @@ struct StepPermits {
 
     func resumeDeferred() {
         for key in run.state.permits.deferred.keys.sorted() {
-            while !followOwnClaim(for: key), let ticket = run.state.permits.deferred[key]?.popFirst() {
+            while !deferBehindOwnClaim(for: key), let ticket = run.state.permits.deferred[key]?.popFirst() {
                 if case .permit? = run.state.core.waits[ticket]?.goal { resume(ticket) }
             }
             if run.state.permits.deferred[key]?.isEmpty == true { run.state.permits.deferred[key] = nil }
@@ -166,7 +166,7 @@ struct StepPermits {
         }
     }
 
-    private func began(_ ticket: RunCore.Ticket, _ access: Access) {
+    private func didBeginWait(_ ticket: RunCore.Ticket, _ access: Access) {
         if case .queued(let claim) = access { claim.ticket = ticket }
         if case .deferred(let key) = access { run.state.permits.deferred[key, default: []].append(ticket) }
         // Store the wake time, so that a crash during the wait does not count as an interrupted attempt.
@@ -196,7 +196,7 @@ struct StepPermits {
         step.occupiesNode = false
         run.host.claims?.capacity.attemptEnded()
         if let claim = step.claim.take() {
-            let (key, delay) = (step.request.limit?.key ?? "", step.limitPause.take() ?? pause)
+            let (key, delay) = (step.request.limit?.key ?? "", step.requestedLimitPause.take() ?? pause)
             run.host.claims?.remove(claim, pause: delay.map { (key, $0) })
         }
     }

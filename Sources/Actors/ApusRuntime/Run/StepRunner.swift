@@ -24,7 +24,7 @@ struct StepRunner {
     // MARK: Starting a step
 
     func start(_ request: StepRequest, _ continuation: StepContinuation) {
-        if run.execution.abandonsCode() { return }
+        if run.execution.shouldAbandonCall() { return }
         do {
             let (node, recorded) = try run.visit(name(of: request), .step, in: request.scope)
             start(request, at: node, recorded, continuation)
@@ -190,7 +190,7 @@ struct StepRunner {
         var attempt = attempt(number, at: step.node)
         (attempt.control, attempt.timeout) = (step, step.request.timeout)
         let (effect, before) = (step.request.effect, run.host.settings.beforeEffect)
-        (step.beginning, step.effectStart) = (number, SystemClock.awake)
+        (step.unsuspendedAttempt, step.effectStart) = (number, SystemClock.awake)
         let span = run.traces.startSpan(of: step)
         step.span = span
         let task = run.host.executor.admit(step) {
@@ -205,9 +205,9 @@ struct StepRunner {
                 }
             }
         }
-        if step.beginning == number { step.beginning = 0 }
+        if step.unsuspendedAttempt == number { step.unsuspendedAttempt = 0 }
         // The attempt was abandoned before its task was known, so nothing has cancelled the task yet.
-        guard step.abandoned < number else { return run.host.cancel(task) }
+        guard step.lastAbandonedAttempt < number else { return run.host.cancel(task) }
         guard isRunning(step, number) else { return }
         step.task = task
         run.host.report(.descriptionChanged)
@@ -230,7 +230,7 @@ struct StepRunner {
 
     func startTimeout(of step: StepExecution) {
         guard isRunning(step, step.attempt) else { return }
-        if let timeout = step.request.timeout { run.state.core.limitAttempt(step.ticket, to: timeout) }
+        if let timeout = step.request.timeout { run.state.core.setAttemptTimeout(step.ticket, to: timeout) }
         run.attempts.noteSuspension()
         run.host.arm()
     }
@@ -239,7 +239,7 @@ struct StepRunner {
     func heartbeat(of step: StepExecution, _ number: UInt64) {
         guard let timeout = step.request.timeout, isRunning(step, number) else { return }
         step.hasHeartbeat = true
-        run.state.core.limitAttempt(step.ticket, to: timeout, since: run.now)
+        run.state.core.setAttemptTimeout(step.ticket, to: timeout, since: run.now)
     }
 
     // MARK: Success
@@ -456,7 +456,7 @@ struct StepRunner {
             emitter.end(step, isFinal ? .cancelled : .interrupted)
         }
         var operations = run.state.core.interrupt(at: run.now, isFinal: isFinal).map(TurnOperation.init)
-        operations += run.state.core.removeNeedlessRollbacks(under: .root).map(TurnOperation.deleteEntry)
+        operations += run.state.core.removeUnusedRollbacks(under: .root).map(TurnOperation.deleteEntry)
         run.host.addToCommit(operations)
     }
 
@@ -478,6 +478,6 @@ struct StepRunner {
     private func abandonAttempt(of step: StepExecution, _ reason: String) {
         run.host.cancel(step.task)
         step.endAttempt(error: reason)
-        step.abandoned = step.attempt
+        step.lastAbandonedAttempt = step.attempt
     }
 }

@@ -13,7 +13,7 @@ import Synchronization
 /// and wakes no actor, so no hook runs. It needs no cursor: the index shows which actors are left.
 struct AttributeBackfill {
     /// The attributes of one stored state.
-    private struct Derived: Sendable {
+    private struct DerivedAttributes: Sendable {
         var actor: StoredActor
         /// The encoded `AttributeRecord`, or nil if the kind no longer declares attributes.
         var record: [UInt8]?
@@ -134,7 +134,7 @@ struct AttributeBackfill {
     /// - Returns: The attributes, and the number of actors processed.
     private func derive(
         _ actors: ArraySlice<ActorID>, of kind: any ActorKindDefinition, in partition: PartitionID
-    ) throws -> (derived: [Derived], count: Int) {
+    ) throws -> (derived: [DerivedAttributes], count: Int) {
         var (loaded, count, bytes) = ([(actor: StoredActor, count: Int)](), 0, 0)
         for id in actors.prefix(Self.actorsPerBatch) where bytes < Self.bytesPerBatch {
             count += 1
@@ -149,7 +149,7 @@ struct AttributeBackfill {
         let work: @Sendable () -> Bool = { [loaded] in
             for (actor, _) in loaded {
                 // An actor whose state does not decode is parked when it is next used.
-                let derived = try? Derived(actor: actor, record: kind.attributes(ofState: actor.state))
+                let derived = try? DerivedAttributes(actor: actor, record: kind.attributes(ofState: actor.state))
                 progress.results.withLock { $0.append(derived) }
             }
             return true
@@ -159,11 +159,11 @@ struct AttributeBackfill {
         let derived = results.compactMap { $0 }
         guard let blamed = loaded.dropFirst(results.count).first else { return (derived, count) }
         let mark = AttributeRecord(signature: kind.attributeSchema.trapSignature, attributes: []).encoded()
-        return (derived + [Derived(actor: blamed.actor, record: mark, hasTrapped: true)], blamed.count)
+        return (derived + [DerivedAttributes(actor: blamed.actor, record: mark, hasTrapped: true)], blamed.count)
     }
 
     private final class Progress: Sendable {
-        let results = Mutex<[Derived?]>([])
+        let results = Mutex<[DerivedAttributes?]>([])
     }
 
     private mutating func noteTrap(of actor: ActorAddress, weight: Int) {
@@ -176,7 +176,7 @@ struct AttributeBackfill {
             """)
     }
 
-    private static func write(_ derived: Derived, to owned: OwnedPartition) {
+    private static func write(_ derived: DerivedAttributes, to owned: OwnedPartition) {
         let id = derived.actor.id
         if let actor = owned.actors[id] {
             // Do not skip loaded actors: they lack attributes if they were loaded before the format upgrade.

@@ -7,13 +7,13 @@ import ApusWorkflowCore
 struct GroupCounter {
     private let groupings: [ActorGrouping]
     /// Whether each group reports its oldest run as an example, which it does when grouping by step or error.
-    private let keepsExamples: Bool
+    private let tracksOldestRun: Bool
     private(set) var count = 0
     private(set) var groups: [[AttributeValue?]: SearchResult.Group] = [:]
 
     init(_ groupings: [ActorGrouping]) {
         self.groupings = groupings
-        keepsExamples = groupings.contains { [.step, .errorType, .error].contains($0) }
+        tracksOldestRun = groupings.contains { [.step, .errorType, .error].contains($0) }
     }
 
     /// Counts `number` actors that have the given kind and status.
@@ -36,7 +36,7 @@ struct GroupCounter {
         }
         let example = SearchResult.Example(
             since: entry.run.since, address: entry.address, message: entry.run.error?.message)
-        let group = SearchResult.Group(count: 1, oldest: keepsExamples ? example : nil)
+        let group = SearchResult.Group(count: 1, oldest: tracksOldestRun ? example : nil)
         for key in keys { groups[key, default: SearchResult.Group()].add(group) }
         if groups.count > ActorSearch.groupsMax { throw Self.tooManyGroups }
     }

@@ -18,7 +18,7 @@ struct IndexSearch {
     private(set) var counter: GroupCounter?
     private(set) var unindexed = 0
     /// The actors of the current partition that were tested already.
-    private var tested: Set<ActorID> = []
+    private var testedActors: Set<ActorID> = []
 
     init(_ compiled: CompiledSearch, attention: AttentionFilter? = nil) {
         self.attention = attention
@@ -31,9 +31,9 @@ struct IndexSearch {
     mutating func search(_ index: any PartitionIndex, live: [IndexEntry]) throws {
         if compiled.search.needsOnlyCounts { return try count(index, live: live) }
         let counts = try index.counts(with: []).counts
-        tested.removeAll(keepingCapacity: true)
+        testedActors.removeAll(keepingCapacity: true)
         for entry in live where attention == nil {
-            tested.insert(entry.id)
+            testedActors.insert(entry.id)
             if let filter = compiled.filter(for: entry.address.kind.name) { try test(entry, filter) }
         }
         for (kind, byStatus) in counts.statuses.sorted(by: { $0.key < $1.key }) {
@@ -45,7 +45,7 @@ struct IndexSearch {
             }
             if let actors = try attention?.actors(of: kind, in: index) {
                 for entry in live where actors.contains(entry.id) {
-                    tested.insert(entry.id)
+                    testedActors.insert(entry.id)
                     try test(entry, filter)
                 }
                 try test(Array(actors), index, filter)
@@ -145,7 +145,7 @@ struct IndexSearch {
     private mutating func test(_ actors: [ActorID], _ index: any PartitionIndex, _ filter: KindFilter) throws
     {
         // Sort by ID, so that each page of the table is read only once.
-        let new = actors.filter { tested.insert($0).inserted }.sorted()
+        let new = actors.filter { testedActors.insert($0).inserted }.sorted()
         for start in stride(from: 0, to: new.count, by: Self.entriesPerRead) {
             let batch = Array(new[start...].prefix(Self.entriesPerRead))
             for entry in try index.entries(of: batch, withAttributes: compiled.usesAttributes) {

@@ -12,7 +12,7 @@ struct KindFilter {
     private let keyPatterns: [KeyPattern]
     private let tests: [AttributeTest]
     /// The attributes that the search uses. An actor does not match until all of them are indexed.
-    private let needed: [String]
+    private let requiredAttributes: [String]
     /// The range of matching status change times, including `from` and excluding `to`.
     private let since: (from: UInt64, to: UInt64)
     private let created: (from: UInt64, to: UInt64)
@@ -35,7 +35,7 @@ struct KindFilter {
             tests += try AttributeTest.compile(
                 [AttributeCondition(name: name, text: "")], attribute, of: kind)
         }
-        (self.tests, needed) = (tests, search.attributeNames.filter { schema[$0] != nil })
+        (self.tests, requiredAttributes) = (tests, search.attributeNames.filter { schema[$0] != nil })
         func ago(_ seconds: UInt64) -> UInt64 { now - min(now / 1_000_000, seconds) * 1_000_000 }
         // Treat a minimum age of zero as unbounded, so that clock skew cannot exclude recent runs.
         since = (
@@ -67,7 +67,7 @@ struct KindFilter {
             keyPatterns.isEmpty || keyPatterns.contains(where: { $0.matches(entry.address.key) })
         else { return false }
         let record = entry.attributes.flatMap { schema.isSource(of: $0) ? $0 : nil }
-        return needed.allSatisfy { record?.contains($0) == true } && tests.allSatisfy { $0.matches(record) }
+        return requiredAttributes.allSatisfy { record?.contains($0) == true } && tests.allSatisfy { $0.matches(record) }
             && text?.matches(entry, record) != false
     }
 

@@ -91,7 +91,7 @@ enum DescribedActor {
         // Activation does not load the history of an ended run, so read it from storage.
         if !isPrevious, run?.status.hasEnded == true, loaded?.isEmpty == true { loaded = nil }
         let entries = try loaded ?? store.history(of: id, in: partition.id, current, isPrevious: isPrevious)
-        let lineage = isPrevious ? current.ofPrevious : current
+        let lineage = isPrevious ? current.previousLineage : current
         let name = LiveActor.runName(store.identity, address, id, lineage)
         let cancelled = ActorDescription.cancelledBranches(entries)
         return HistoryDocument {

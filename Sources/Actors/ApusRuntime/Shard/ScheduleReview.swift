@@ -78,11 +78,11 @@ final class ScheduleReview: @unchecked Sendable {
             guard !actor.parts.schedules.table.isEmpty else { return }
             return actor.afterTurnOrUnload { [self] in
                 guard actor.lifecycle.isActive else { return review(key, shard) }
-                if !actor.isParked { actor.parts.schedules.followZoneRules(actor) }
+                if !actor.isParked { actor.parts.schedules.applyTimeZoneChanges(actor) }
             }
         }
         guard var table = try? shard.store.schedules(of: key.actor, in: key.partition),
-            !table.followZoneRules(at: owned.now(shard.reading)).isEmpty
+            !table.applyTimeZoneChanges(at: owned.now(shard.reading)).isEmpty
         else { return }
         owned.timers.schedule(key.actor, at: 0)
         shard.checkTimersSoon()

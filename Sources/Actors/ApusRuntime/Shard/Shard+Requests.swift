@@ -216,12 +216,12 @@ extension Shard {
         guard let partition = request.owned else { return }
         let position = position ?? partition.position
         store.confirmRead(partition.id) { [self] isConfirmed in
-            guard !executor.isCurrent else { return confirmed(isConfirmed, request, result, position) }
-            executor.post { self.confirmed(isConfirmed, request, result, position) }
+            guard !executor.isCurrent else { return finishRead(isConfirmed, request, result, position) }
+            executor.post { self.finishRead(isConfirmed, request, result, position) }
         }
     }
 
-    private func confirmed(
+    private func finishRead(
         _ isConfirmed: Bool, _ request: ShardRequest, _ result: Result<ActorReply, ActorError>,
         _ position: LogPosition
     ) {

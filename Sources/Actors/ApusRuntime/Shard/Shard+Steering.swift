@@ -42,7 +42,7 @@ extension Shard {
     ) {
         // `onWake` may have destroyed the actor.
         guard !actor.lifecycle.isLeaving else { return actor.slot.queue.block(request) }
-        if steering.command.abandonsSteps, actor.run.delaysCommand() {
+        if steering.command.abandonsSteps, actor.run.deferCommandIfReplaying() {
             return actor.slot.queue.block(request)
         }
         ManagementCommand(steering, request, for: actor).perform(unless: violation)

@@ -28,7 +28,7 @@ struct WatchedShard {
     /// The number of threads lost to traps.
     var traps = 0
     /// Deadlock detection for the owning thread while it is blocked in runtime code.
-    var suspicion = SuspectedDeadlock()
+    var deadlockCheck = SuspectedDeadlock()
 }
 
 /// Detects trapped and blocked threads. `ShardWatchdog` polls each executor from the watchdog thread.
@@ -60,7 +60,7 @@ extension ShardExecutor {
         let isUnchanged = number == watched.ownerCounter && progress == watched.progress && watched.since != 0
         if !isUnchanged || isWaiting {
             (watched.ownerCounter, watched.progress, watched.since) = (number, progress, now)
-            watched.suspicion = SuspectedDeadlock()
+            watched.deadlockCheck = SuspectedDeadlock()
             blockedSince.store(0, ordering: .relaxed)
         }
         if number & 1 == 1 {
@@ -73,14 +73,14 @@ extension ShardExecutor {
         }
         guard isUnchanged, !isWaiting else { return !isWaiting }
         if now - watched.since > Self.blockedAfterTrapMax, let thread = owningThread {
-            _ = watched.suspicion.examine(thread, trapsBefore: trapsBefore, now: now)
+            _ = watched.deadlockCheck.examine(thread, initialTrapCount: initialTrapCount, now: now)
         }
         reportBlocked(now)
         return true
     }
 
     private var owningThread: UnsafeMutablePointer<apus_guest_thread>? {
-        UnsafeMutablePointer(bitPattern: driver.load(ordering: .acquiring))
+        UnsafeMutablePointer(bitPattern: ownerThread.load(ordering: .acquiring))
     }
 
     /// Marks the node as unhealthy once the shard has been blocked too long with no thread to take over.
@@ -94,20 +94,20 @@ extension ShardExecutor {
     /// Transfers the executor to a spare thread, if the user code call `number` is still running.
     /// - Returns: false if the shard stays blocked because too many threads are detached.
     private func detach(_ number: UInt64, hasTrapped: Bool, _ now: UInt64) -> Bool {
-        guard hasTrapped || losses.withLock({ $0.count }) < Self.lossesMax else { return false }
+        guard hasTrapped || detachedThreads.withLock({ $0.count }) < Self.lossesMax else { return false }
         guard let spare = spares.withLock({ $0.popLast() }) else {
             // The new spare thread will be ready at the next poll.
             Thread.start(name: name) { [self] in work(SpareThread(hasOwnership: false)) }
             return true
         }
-        let userCode = losses.withLock { losses -> (any UserCode)? in
+        let userCode = detachedThreads.withLock { detachedThreads -> (any UserCode)? in
             guard
                 ownerCounter.compareExchange(
                     expected: number, desired: number &+ 1, ordering: .acquiringAndReleasing
                 )
                 .exchanged, let thread = owningThread, let visit
             else { return nil }
-            losses[number] = DetachedThread(
+            detachedThreads[number] = DetachedThread(
                 thread: thread, userCode: visit.userCode, isTurn: visit.isTurn, since: now)
             return visit.userCode
         }
@@ -125,38 +125,38 @@ extension ShardExecutor {
     private func checkDetachedThreads(_ now: UInt64) {
         var lost: [(DetachedThread, ThreadLoss)] = []
         var slow: [DetachedThread] = []
-        losses.withLock { losses in
-            for (number, detached) in losses {
+        detachedThreads.withLock { detachedThreads in
+            for (number, detached) in detachedThreads {
                 let held = now - min(now, detached.since)
                 if detached.thread.pointee.signal != 0 {
                     // The signal handler has suspended the thread permanently.
-                    losses[number] = nil
+                    detachedThreads[number] = nil
                     watched.traps += 1
                     let trap = Trap(of: detached.thread)
                     if !trap.isFatal { apus_guest_release_stack(detached.thread) }
                     lost.append((detached, .trapped(trap)))
                 } else if detached.wasAbandoned {
                     continue
-                } else if let limit = detached.userCode.holdMax(isTurn: detached.isTurn),
+                } else if let limit = detached.userCode.blockingTimeLimit(isTurn: detached.isTurn),
                     held > UInt64(clamping: limit.wholeMicroseconds)
                 {
-                    let isVictim = losses[number]?.suspicion.examine(
-                        detached.thread, trapsBefore: trapsBefore, now: now)
+                    let isVictim = detachedThreads[number]?.deadlockCheck.examine(
+                        detached.thread, initialTrapCount: initialTrapCount, now: now)
                     if isVictim == true { continue }
-                    losses[number]?.wasAbandoned = true
-                    losses[number]?.yieldProcessor()
+                    detachedThreads[number]?.wasAbandoned = true
+                    detachedThreads[number]?.lowerPriority()
                     lost.append((detached, .held(limit)))
                 } else {
                     // A turn keeps its priority, because its thread will run the shard again afterwards.
                     if !detached.isTurn, held > Self.normalPriorityMicrosMax {
-                        losses[number]?.yieldProcessor()
+                        detachedThreads[number]?.lowerPriority()
                     }
                     if held > reports?.blockedLimit ?? .max, watched.reported.insert(number).inserted {
                         slow.append(detached)
                     }
                 }
             }
-            watched.reported.formIntersection(losses.keys)
+            watched.reported.formIntersection(detachedThreads.keys)
         }
         for detached in slow {
             let place = detached.userCode.describe(isTurn: detached.isTurn)
@@ -212,16 +212,16 @@ extension ShardExecutor {
     /// Abandons the detached threads that run jobs of this code, typically after a timeout.
     /// - Returns: the number of abandoned threads of the same actor; 0 if they are victims of a deadlock.
     func giveUp(_ userCode: any UserCode) -> Int {
-        losses.withLock { losses in
-            for (number, detached) in losses where detached.userCode === userCode && !detached.isTurn {
-                losses[number]?.wasAbandoned = true
-                losses[number]?.yieldProcessor()
+        detachedThreads.withLock { detachedThreads in
+            for (number, detached) in detachedThreads where detached.userCode === userCode && !detached.isTurn {
+                detachedThreads[number]?.wasAbandoned = true
+                detachedThreads[number]?.lowerPriority()
             }
-            let overdue = losses.values.filter {
+            let overdue = detachedThreads.values.filter {
                 $0.wasAbandoned && $0.userCode.blamedActor === userCode.blamedActor
             }
             if overdue.count >= CodeFaults.overdueThreadsMax,
-                overdue.allSatisfy({ SuspectedDeadlock.applies(to: $0.thread, trapsBefore: trapsBefore) })
+                overdue.allSatisfy({ SuspectedDeadlock.applies(to: $0.thread, initialTrapCount: initialTrapCount) })
             {
                 apus_guests_declare_deadlock()
             }

@@ -14,7 +14,7 @@ import Synchronization
 /// A thread switch costs more than a small turn, so work is processed in batches, called rounds. Other
 /// threads append to a queue, and wake the owner only if the queue was empty.
 ///
-/// `@unchecked Sendable`: locks protect `workQueue`, `spares` and `losses`. The other mutable state, except
+/// `@unchecked Sendable`: locks protect `workQueue`, `spares` and `detachedThreads`. The other mutable state, except
 /// `watched`, is written only by the owning thread outside user code (`isCurrent`).
 final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     enum Work {
@@ -54,14 +54,14 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// race to increment an odd value with a compare-and-swap, and the winner gets the executor.
     let ownerCounter = Atomic<UInt64>(0)
     /// The address of the owning thread's `apus_guest_thread`.
-    let driver = Atomic<UInt>(0)
+    let ownerThread = Atomic<UInt>(0)
     /// The user code that is running. Valid while `ownerCounter` is odd.
     private(set) var visit: UserCodeCall?
     let spares = Mutex<[SpareThread]>([])
-    let losses = Mutex<[UInt64: DetachedThread]>([:])
+    let detachedThreads = Mutex<[UInt64: DetachedThread]>([:])
     /// The number of work items started. Only the owning thread writes it.
     private let done = Atomic<UInt64>(0)
-    private let waits = Atomic<Bool>(false)
+    private let idleFlag = Atomic<Bool>(false)
     private var roundHooks: RoundHooks?
     private(set) var name = ""
     private(set) var reports: WatchdogHooks?
@@ -69,7 +69,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// The watchdog's last observation of this executor. Only the `ShardWatchdog` thread accesses it.
     var watched = WatchedShard()
     /// The process-wide trap count when the executor was created.
-    let trapsBefore = apus_guests_trap_count()
+    let initialTrapCount = apus_guests_trap_count()
     /// When the shard became blocked, in microseconds of the monotonic clock; 0 if it is not blocked.
     let blockedSince = Atomic<UInt64>(0)
     /// Randomizes the order of ready jobs in simulations; nil for FIFO order.
@@ -184,7 +184,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// A counter that increases with each work item.
     var progress: UInt64 { done.load(ordering: .relaxed) }
     /// Whether the owning thread is idle.
-    var isWaiting: Bool { waits.load(ordering: .relaxed) }
+    var isWaiting: Bool { idleFlag.load(ordering: .relaxed) }
     var isStopped: Bool { workQueue.withLock { $0.isStopped } }
 
     /// Wakes the thread so that it recomputes its deadline.
@@ -273,13 +273,13 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         // Blocks forever if the code was abandoned meanwhile, so that its late result has no effect.
         claim.parker.park(micros: nil)
         thread.pointee.visit = 0
-        driver.store(UInt(bitPattern: thread), ordering: .relaxed)
+        ownerThread.store(UInt(bitPattern: thread), ordering: .relaxed)
     }
 
     /// Passes ownership to the claiming thread. Returns false if that thread's code has been abandoned.
     private func grant(_ claim: OwnershipClaim) -> Bool {
-        let detached = losses.withLock { losses in
-            losses[claim.visit].flatMap { $0.wasAbandoned ? nil : losses.removeValue(forKey: claim.visit) }
+        let detached = detachedThreads.withLock { detachedThreads in
+            detachedThreads[claim.visit].flatMap { $0.wasAbandoned ? nil : detachedThreads.removeValue(forKey: claim.visit) }
         }
         guard detached != nil else { return false }
         claim.parker.unpark()
@@ -295,13 +295,13 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         defer { apus_guest_retire(thread) }
         while waitForOwnership(spare) {
             thread.pointee.shard = UnsafeRawPointer(identity)
-            driver.store(UInt(bitPattern: thread), ordering: .relaxed)
+            ownerThread.store(UInt(bitPattern: thread), ordering: .relaxed)
             guard loop() else { return }
             thread.pointee.shard = nil
-            let detached = losses.withLock { $0.removeValue(forKey: thread.pointee.visit) }
+            let detached = detachedThreads.withLock { $0.removeValue(forKey: thread.pointee.visit) }
             thread.pointee.visit = 0
             // A lowered priority cannot be raised again, so the thread exits instead of becoming a spare.
-            if detached?.hasYielded ?? false { return }
+            if detached?.isPriorityLowered ?? false { return }
         }
     }
 
@@ -325,10 +325,10 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
             case .stopped: return false
             case .left: return true
             case .idle(let wait):
-                waits.store(true, ordering: .relaxed)
+                idleFlag.store(true, ordering: .relaxed)
                 if expectsWork, wait != 0 { poll() }
                 parker.park(micros: wait)
-                waits.store(false, ordering: .relaxed)
+                idleFlag.store(false, ordering: .relaxed)
             }
         }
     }
@@ -385,7 +385,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
             defer { actor.release() }
             let isStillOwner = run(visit) { job.runSynchronously(on: visit.userCode.asUnownedTaskExecutor()) }
             // Wait for the watchdog, which holds this lock until it has retained the objects itself.
-            if !isStillOwner { losses.withLock { _ in } }
+            if !isStillOwner { detachedThreads.withLock { _ in } }
             guard let other else { return isStillOwner }
             guard isStillOwner else {
                 other.release()

@@ -13,7 +13,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     let deadline: UInt64?
     /// Whether this is a call from another actor that the partition stores until it completes.
     let isStoredCall: Bool
-    private var answer: (@Sendable (Result<ActorReply, ActorError>) -> Void)?
+    private var replyHandler: (@Sendable (Result<ActorReply, ActorError>) -> Void)?
     /// The partition, in the epoch in which the request started; nil after the reply.
     private(set) var owned: OwnedPartition?
     var place: Int?
@@ -25,7 +25,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     var sender: ActorAddress?
     /// Identifies a stored call or a schedule firing in the action's idempotency key. The request identity is
     /// unsuitable, because it is a counter that a restore rewinds.
-    var workName: [UInt8]?
+    var workID: [UInt8]?
 
     init(
         token: RequestToken, request: ActorRequest, partition: PartitionID, deadline: UInt64?,
@@ -37,7 +37,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
         self.partition = partition
         self.deadline = deadline
         self.isStoredCall = isStoredCall
-        answer = reply
+        replyHandler = reply
     }
 
     /// Whether a parked actor cannot perform the request. Only operators can destroy it without `onDestroy`.
@@ -64,20 +64,20 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
 
     /// Sends the reply. Later calls have no effect.
     func reply(_ result: Result<ActorReply, ActorError>) {
-        let answer = answer
+        let replyHandler = replyHandler
         abandon()
-        answer?(result)
+        replyHandler?(result)
     }
 
     /// Sends a part of a streamed reply, unless the request has finished.
-    func yield(_ part: ReplyPart) { if answer != nil { request.stream?.yield(part) } }
+    func yield(_ part: ReplyPart) { if replyHandler != nil { request.stream?.yield(part) } }
 
     /// Whether the request was replied to or abandoned.
-    var isAnswered: Bool { answer == nil }
+    var isAnswered: Bool { replyHandler == nil }
 
     /// Finishes the request without a reply.
     func abandon() {
-        answer = nil
+        replyHandler = nil
         owned?.open.remove(self)
         owned = nil
     }

@@ -8,7 +8,7 @@ import Logging
 
 /// The actors of a partition in one epoch. Loads, creates and unloads them.
 final class ActorDirectory {
-    enum Found {
+    enum LookupResult {
         case actor(LiveActor)
         case none(Tombstone?)
     }
@@ -73,7 +73,7 @@ final class ActorDirectory {
     // MARK: Loading
 
     /// Returns the actor, and loads it if necessary.
-    func find(_ address: ActorAddress) throws -> Found {
+    func find(_ address: ActorAddress) throws -> LookupResult {
         if let actor = self[address] { return .actor(actor) }
         guard partition.isServing else { throw ActorError.notOwner }
         guard let stored = try shard.store.actor(at: address, in: partition.id) else { return .none(nil) }
@@ -83,7 +83,7 @@ final class ActorDirectory {
 
     /// Loads an actor whose timer has fired, or deletes its expired tombstone.
     func wake(_ id: ActorID) {
-        partition.noteWoken(id)
+        partition.markWoken(id)
         guard !shard.isStopping else { return }
         do {
             guard let stored = try shard.store.actor(id, in: partition.id), self[stored.address] == nil else {
@@ -182,7 +182,7 @@ final class ActorDirectory {
     private func register(_ actor: LiveActor) {
         slotsByID[actor.id] = actor.slot
         partition.observers.noteChange(of: actor.address)
-        partition.noteWoken(actor.id)
+        partition.markWoken(actor.id)
         guard shard.live.count > shard.settings.liveActorsMax else { return }
         shard.executor.post { [shard] in
             shard.live.evict(downTo: shard.settings.liveActorsMax, besides: actor)
@@ -222,7 +222,7 @@ final class ActorDirectory {
         partition.observers.noteChange(of: actor.address)
         partition.sweeper.review(actor)
         shard.counters.hibernations += 1
-        if shard.settings.steppedSeed == nil { shard.live.returnMemory(after: shard.counters.hibernations) }
+        if shard.settings.steppedSeed == nil { shard.live.trimAllocator(after: shard.counters.hibernations) }
     }
 
     /// Discards an actor whose code trapped before its first record.
@@ -251,7 +251,7 @@ final class ActorDirectory {
     }
 
     /// Ends all activations, because the epoch is over.
-    func loseAll() {
+    func abortAll() {
         for (_, slot) in slots.sorted(by: { $0.key < $1.key }) {
             shard.live.remove(slot)
             slot.lifecycle.lose()

@@ -37,7 +37,7 @@ final class LiveActors {
     }
 
     /// Returns memory to the system after many actors have been unloaded.
-    func returnMemory(after hibernations: UInt64) {
+    func trimAllocator(after hibernations: UInt64) {
         guard hibernations - hibernationsAtTrim >= Self.hibernationsPerTrim / (count == 0 ? 16 : 1) else {
             return
         }

@@ -14,7 +14,7 @@ struct StepEmitter {
         _ value: [UInt8], to stream: StreamSettings, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Void>
     ) {
-        guard runner.isRunning(step, number), step.streamsClosed < number else { return call.lose() }
+        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number else { return call.lose() }
         guard host.formatVersion >= .v3 else {
             // A retry would repeat the effect only to fail again, so the run waits for the upgrade.
             let error = ActorError.upgradePending("writing to a stream", needs: .v3)
@@ -38,7 +38,7 @@ struct StepEmitter {
         _ request: BlobRequest, at address: ActorAddress?, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Payload>
     ) {
-        guard runner.isRunning(step, number), step.streamsClosed < number, let actor = host as? LiveActor
+        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number, let actor = host as? LiveActor
         else { return call.lose() }
         runner.heartbeat(of: step, number)
         guard case .write(var write) = request else {
@@ -57,7 +57,7 @@ struct StepEmitter {
     /// the attempt's outcome must follow.
     /// - Parameter reason: nil if the attempt succeeded.
     func end(_ step: StepExecution, _ reason: StreamAbandonment?) {
-        step.streamsClosed = step.attempt
+        step.lastStreamClosedAttempt = step.attempt
         if let writer = step.streamWriter.take() { host.streams.end(writer, reason, host) }
         guard exchange(&step.holdsBlobs, with: false), let actor = host as? LiveActor else { return }
         host.addToCommit(actor.parts.blobs.release(heldBy: "\(step.ticket)", publishing: reason == nil, host))

@@ -15,7 +15,7 @@ final class StreamReaders {
     private final class Reader: @unchecked Sendable {
         let request: ShardRequest
         let output: any ReplyStream
-        var wanted = StreamRequest(name: "")
+        var streamRequest = StreamRequest(name: "")
         /// The reader's position, or nil while the stream does not exist.
         var cursor: StreamCursor?
 
@@ -69,8 +69,8 @@ final class StreamReaders {
             guard let reader, let partition else { return }
             executor.post { partition.streamReaders.receive(signal, for: reader) }
         }
-        reader.wanted = try StreamRequest(document, after: start.position)
-        guard reader.wanted.position != .after(.terminal) else {
+        reader.streamRequest = try StreamRequest(document, after: start.position)
+        guard reader.streamRequest.position != .after(.terminal) else {
             return request.reply(.success(.output(.null)))
         }
         readers[reader.address, default: [:]][ObjectIdentifier(reader)] = reader
@@ -87,7 +87,7 @@ final class StreamReaders {
         for reader in (readers.removeValue(forKey: address) ?? [:]).values {
             // A reader that is behind misses the events that are no longer in memory.
             let fetch: StreamLog.Fetch = { _, _ in throw ActorError.destroyed(address) }
-            if let log = registry.streams[reader.wanted.name] {
+            if let log = registry.streams[reader.streamRequest.name] {
                 if reader.cursor == nil { reader.cursor = try? StreamCursor(at: .beginning, in: log, fetch) }
                 if (try? reader.advance(in: log, fetch)) == true {
                     reader.request.reply(.success(.output(.null)))
@@ -127,20 +127,20 @@ final class StreamReaders {
 
     /// Sends the reader its available events, and returns whether the reader has finished.
     private func advance(_ reader: Reader, in source: Source) throws -> Bool {
-        let wanted = reader.wanted
-        guard let log = try source.stream(wanted.name) else {
-            if reader.cursor != nil { throw ActorError.streamExpired(wanted.name) }
-            if case .after = wanted.position { throw ActorError.unknownOffset(in: wanted.name) }
-            guard wanted.waits else { throw ActorError.streamNotFound(wanted.name) }
+        let streamRequest = reader.streamRequest
+        guard let log = try source.stream(streamRequest.name) else {
+            if reader.cursor != nil { throw ActorError.streamExpired(streamRequest.name) }
+            if case .after = streamRequest.position { throw ActorError.unknownOffset(in: streamRequest.name) }
+            guard streamRequest.waits else { throw ActorError.streamNotFound(streamRequest.name) }
             // Every event of a stream that is created from now on is new to this reader.
-            if wanted.position == .latest { reader.wanted.position = .oldest }
+            if streamRequest.position == .latest { reader.streamRequest.position = .oldest }
             reader.request.yield(.opened)
             guard let end = try source.runEnd() else { return false }
             partition.shard.whenCommitted(partition, .call { reader.end(end) })
             return true
         }
         if reader.cursor == nil {
-            reader.cursor = try StreamCursor(at: wanted.position, in: log, source.fetch)
+            reader.cursor = try StreamCursor(at: streamRequest.position, in: log, source.fetch)
             if reader.cursor != nil { reader.request.yield(.opened) }
         }
         guard try reader.cursor == nil || reader.advance(in: log, source.fetch) else { return false }

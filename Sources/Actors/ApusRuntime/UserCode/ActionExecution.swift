@@ -19,7 +19,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     init(_ action: RunningAction, input: [UInt8], of actor: LiveActor) {
         (self.action, self.actor) = (action, actor)
-        let work = action.requests[0].workName
+        let work = action.requests[0].workID
         let own =
             work ?? action.identity?.encoded
             ?? TurnOperation.itemID(action.number) + TurnOperation.itemID(action.deadline.rawValue)
@@ -173,7 +173,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     /// Limits how long streaming code may block without suspending. Other actions have an overall timeout
     /// instead.
-    func holdMax(isTurn: Bool) -> Duration? { action.stream == nil ? nil : actor.kind.options.actionTimeout }
+    func blockingTimeLimit(isTurn: Bool) -> Duration? { action.stream == nil ? nil : actor.kind.options.actionTimeout }
 
     func lost(_ loss: ThreadLoss, isTurn: Bool) {
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"

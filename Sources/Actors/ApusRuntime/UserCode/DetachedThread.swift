@@ -13,12 +13,12 @@ struct DetachedThread: @unchecked Sendable {
     /// Whether the code was abandoned. If it returns after all, its result is ignored.
     var wasAbandoned = false
     /// Whether the thread's scheduling priority was lowered to the minimum.
-    var hasYielded = false
-    var suspicion = SuspectedDeadlock()
+    var isPriorityLowered = false
+    var deadlockCheck = SuspectedDeadlock()
 
-    mutating func yieldProcessor() {
-        guard !hasYielded else { return }
-        hasYielded = true
+    mutating func lowerPriority() {
+        guard !isPriorityLowered else { return }
+        isPriorityLowered = true
         apus_guest_yield_processor(thread)
     }
 }

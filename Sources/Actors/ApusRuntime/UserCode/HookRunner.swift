@@ -22,11 +22,11 @@ final class HookRunner: Sendable {
         var work: Work
         var reply: @Sendable (ActorError?) -> Void
         /// The next job of an asynchronous hook; nil for a new call.
-        var job: (UnownedJob, Decision)?
+        var job: (UnownedJob, AsyncHookExecutor)?
     }
 
     /// One call of an asynchronous hook, and the executor of its task.
-    private final class Decision: TaskExecutor {
+    private final class AsyncHookExecutor: TaskExecutor {
         private let runner: HookRunner
         private let hookCall: HookCall
         /// The timeout task and the hook's task; nil once the reply is sent.
@@ -78,11 +78,11 @@ final class HookRunner: Sendable {
     private struct State {
         /// The queued calls, at most one for each connection. The first is running.
         var queuedCalls = Deque<HookCall>()
-        var answered: UInt64 = 0
+        var completed: UInt64 = 0
         /// The current worker thread, or nil if none is running.
         var worker: Worker?
         /// The number of abandoned threads that have not returned, by source.
-        var lost: [String?: Int] = [:]
+        var abandonedCounts: [String?: Int] = [:]
     }
 
     private final class Worker: Sendable {
@@ -98,8 +98,8 @@ final class HookRunner: Sendable {
         }
     }
 
-    private static let lostByCallerMax = 3
-    private static let lostMax = 32
+    private static let abandonedPerSourceMax = 3
+    private static let abandonedThreadsMax = 32
     private static let tickMicros: UInt64 = 20_000
     /// The time limit of one call. It is counted in ticks, so that a process pause causes no timeout.
     private static let ticksMax = 50
@@ -144,8 +144,8 @@ final class HookRunner: Sendable {
         apus_guest_keep_reserve(thread)
         defer { apus_guest_retire(thread) }
         worker.thread.store(UInt(bitPattern: thread), ordering: .releasing)
-        while let (next, lost) = state.withLock({
-            $0.worker === worker ? ($0.queuedCalls.first, $0.lost) : nil
+        while let (next, abandonedCounts) = state.withLock({
+            $0.worker === worker ? ($0.queuedCalls.first, $0.abandonedCounts) : nil
         }
         ) {
             guard let next else {
@@ -153,24 +153,24 @@ final class HookRunner: Sendable {
                 continue
             }
             let isSourceBlocked =
-                lost[next.source, default: 0] >= Self.lostByCallerMax
-                || lost.values.reduce(0, +) >= Self.lostMax
-            let verdict = isSourceBlocked ? .decided(failure) : decide(next, on: thread)
-            let answered = state.withLock { state -> HookCall? in
+                abandonedCounts[next.source, default: 0] >= Self.abandonedPerSourceMax
+                || abandonedCounts.values.reduce(0, +) >= Self.abandonedThreadsMax
+            let verdict = isSourceBlocked ? .decided(failure) : invoke(next, on: thread)
+            let completed = state.withLock { state -> HookCall? in
                 guard state.worker === worker else {
                     // The abandoned call has returned, so it no longer counts against its source.
-                    let count = state.lost[next.source, default: 0]
-                    state.lost[next.source] = count > 1 ? count - 1 : nil
+                    let count = state.abandonedCounts[next.source, default: 0]
+                    state.abandonedCounts[next.source] = count > 1 ? count - 1 : nil
                     return nil
                 }
-                state.answered += 1
+                state.completed += 1
                 return state.queuedCalls.popFirst()
             }
-            if case .decided(let rejection) = verdict { answered?.reply(rejection) }
+            if case .decided(let rejection) = verdict { completed?.reply(rejection) }
         }
     }
 
-    private func decide(
+    private func invoke(
         _ hookCall: HookCall, on thread: UnsafeMutablePointer<apus_guest_thread>
     ) -> Verdict {
         thread.pointee.visit = 1
@@ -180,7 +180,7 @@ final class HookRunner: Sendable {
             case (.synchronous(let rule), _):
                 try rule()
                 return .decided(nil)
-            case (.asynchronous(let rule), nil): Decision(hookCall, self).start(rule)
+            case (.asynchronous(let rule), nil): AsyncHookExecutor(hookCall, self).start(rule)
             case (.asynchronous, let (job, decision)?):
                 job.runSynchronously(on: decision.asUnownedTaskExecutor())
             }
@@ -202,11 +202,11 @@ final class HookRunner: Sendable {
             pause.park(micros: Self.tickMicros)
             let trap = worker.trap
             let (isOver, hookCall) = state.withLock { state -> (Bool, HookCall?) in
-                let now = (state.answered, state.queuedCalls.isEmpty)
+                let now = (state.completed, state.queuedCalls.isEmpty)
                 (seen, ticks) = (now, now == seen ? ticks + 1 : 0)
                 guard trap != nil || ticks >= Self.ticksMax else { return (false, nil) }
                 let hookCall = state.queuedCalls.popFirst()
-                if let hookCall { state.lost[hookCall.source, default: 0] += 1 }
+                if let hookCall { state.abandonedCounts[hookCall.source, default: 0] += 1 }
                 state.worker = state.queuedCalls.isEmpty ? nil : startWorker()
                 return (true, hookCall)
             }

@@ -24,8 +24,8 @@ final class ShardWatchdog: Sendable {
     private let isPollingSlowly = Atomic<Bool>(false)
 
     /// The polling interval in milliseconds. A thread is detached if two polls find it in the same call.
-    private static let pause: Int32 = 10
-    private static let longPause: Int32 = 200
+    private static let pollMillis: Int32 = 10
+    private static let idlePollMillis: Int32 = 200
 
     func add(_ executor: ShardExecutor) {
         let mustStart = watched.withLock { watched in
@@ -77,7 +77,7 @@ final class ShardWatchdog: Sendable {
                 Self.exitWhenCommitted(executors[...])
             }
             isPollingSlowly.store(!isBusy, ordering: .relaxed)
-            apus_guests_wait(isBusy ? Self.pause : Self.longPause)
+            apus_guests_wait(isBusy ? Self.pollMillis : Self.idlePollMillis)
         }
     }
 }

@@ -14,13 +14,13 @@ struct SuspectedDeadlock {
 
     /// Examines a thread that has exceeded its time limit, and ends the process once the suspicion is
     /// confirmed.
-    /// - Parameter trapsBefore: the number of traps in the process when the shard was created.
+    /// - Parameter initialTrapCount: the number of traps in the process when the shard was created.
     /// - Returns: whether the thread may be a victim.
     mutating func examine(
-        _ thread: UnsafePointer<apus_guest_thread>, trapsBefore: UInt64, now: UInt64
+        _ thread: UnsafePointer<apus_guest_thread>, initialTrapCount: UInt64, now: UInt64
     ) -> Bool {
         if apus_guests_are_deadlocked() { return true }
-        guard Self.applies(to: thread, trapsBefore: trapsBefore) else {
+        guard Self.applies(to: thread, initialTrapCount: initialTrapCount) else {
             since = nil
             return false
         }
@@ -30,7 +30,7 @@ struct SuspectedDeadlock {
         return true
     }
 
-    static func applies(to thread: UnsafePointer<apus_guest_thread>, trapsBefore: UInt64) -> Bool {
-        apus_guests_trap_count() > trapsBefore && apus_guest_waits_indefinitely(thread)
+    static func applies(to thread: UnsafePointer<apus_guest_thread>, initialTrapCount: UInt64) -> Bool {
+        apus_guests_trap_count() > initialTrapCount && apus_guest_waits_indefinitely(thread)
     }
 }

@@ -28,7 +28,7 @@ final class Symbolizer: Sendable {
         /// Output that is not yet a complete line.
         var unread: [UInt8] = []
         /// Cached frames by file address, with inlined functions first.
-        var known: [UInt: [SourceFrame]] = [:]
+        var frameCache: [UInt: [SourceFrame]] = [:]
         var lastUse: UInt64 = 0
 
         mutating func stop() {
@@ -38,7 +38,7 @@ final class Symbolizer: Sendable {
     }
 
     private static let idleMicros: UInt64 = 10_000_000
-    private static let knownMax = 10_000
+    private static let cacheEntriesMax = 10_000
 
     private let tools: [String]
     private let state = Mutex(State())
@@ -51,10 +51,10 @@ final class Symbolizer: Sendable {
     func frames(at addresses: [UInt], deadline: UInt64) -> [SourceFrame]? {
         let addresses = addresses.map { apus_symbol_file_address($0) }.filter { $0 != 0 }
         return state.withLock { state in
-            if state.known.count > Self.knownMax { state.known = [:] }
-            let missing = Set(addresses).subtracting(state.known.keys).sorted()
+            if state.frameCache.count > Self.cacheEntriesMax { state.frameCache = [:] }
+            let missing = Set(addresses).subtracting(state.frameCache.keys).sorted()
             guard missing.isEmpty || lookUp(missing, &state, deadline) else { return nil }
-            return addresses.flatMap { state.known[$0] ?? [] }
+            return addresses.flatMap { state.frameCache[$0] ?? [] }
         }
     }
 
@@ -94,7 +94,7 @@ final class Symbolizer: Sendable {
         while isSent, let line = readLine(socket, &state.unread, deadline) {
             if line.hasPrefix("0x"), let address = UInt(line.dropFirst(2), radix: 16) {
                 guard address != 0 else {
-                    state.known.merge(found) { $1 }
+                    state.frameCache.merge(found) { $1 }
                     return true
                 }
                 (current, found[address]) = (address, [])

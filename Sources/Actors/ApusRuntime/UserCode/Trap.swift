@@ -15,7 +15,7 @@ struct Trap: Sendable {
     /// Code addresses on the stack, innermost first.
     private var addresses: [UInt]
     /// The functions in user code that led to the trap. Empty until `located` is called.
-    private var place = ""
+    private var sourceLocation = ""
     /// The compiler's name for the check that failed.
     private var failedCheck: String?
 
@@ -31,7 +31,7 @@ struct Trap: Sendable {
         addresses = (0..<thread.pointee.frame_count).map { apus_guest_frame(thread, $0) }
     }
 
-    var description: String { place.isEmpty ? cause : "\(cause), \(place)" }
+    var description: String { sourceLocation.isEmpty ? cause : "\(cause), \(sourceLocation)" }
 
     private var cause: String {
         if let failedCheck { return failedCheck }
@@ -52,7 +52,7 @@ struct Trap: Sendable {
         // After a fatal trap, the process has five seconds to record it.
         let deadline = SystemClock.awake + (isFatal ? 2_000_000 : 5_000_000)
         guard let frames = symbolizer.frames(at: addresses, deadline: deadline), !frames.isEmpty else {
-            trap.place =
+            trap.sourceLocation =
                 Self.list(addresses.map(SourceFrame.init(exported:)), count: 8)
                 + " (file names require an unstripped binary, and llvm-symbolizer or addr2line)"
             return trap
@@ -61,7 +61,7 @@ struct Trap: Sendable {
             trap.failedCheck = String(first.dropFirst(Self.checkPrefix.count))
         }
         let own = frames.filter(Self.isUserCode)
-        trap.place = Self.list(own.isEmpty ? frames : own, count: Self.framesShown)
+        trap.sourceLocation = Self.list(own.isEmpty ? frames : own, count: Self.framesShown)
         return trap
     }
 

@@ -14,7 +14,7 @@
 ///    thread crashes the process: it is in the runtime itself, or in user code that has left these executors,
 ///    such as a detached task.
 /// 3. The watchdog transfers ownership of the executor to a spare thread, so the shard's other actors
-///    continue. It does the same for code that merely blocks, and abandons that code after `holdMax`.
+///    continue. It does the same for code that merely blocks, and abandons that code after `blockingTimeLimit`.
 /// 4. After `Trap` has symbolized the stack, the shard calls `lost`. A step attempt or an asynchronous action
 ///    fails. For a turn or the run's code, `CodeFaults` fails the turn's caller and reloads the actor from
 ///    its last record, which discards the partial changes in memory.
@@ -31,12 +31,12 @@ protocol UserCode: TaskExecutor {
     /// Names the code and its actor in log and error messages.
     func describe(isTurn: Bool) -> String
     /// How long one call may block a thread before it is abandoned; nil if another timeout applies.
-    func holdMax(isTurn: Bool) -> Duration?
+    func blockingTimeLimit(isTurn: Bool) -> Duration?
     /// Called on the shard after it has moved to a new thread because this code was blocking the old one.
     func detached()
     /// Called on the shard as soon as this code traps. `lost` follows after symbolization.
     func trapped()
-    /// Called on the shard, on its new thread, when this code has trapped or exceeded `holdMax`.
+    /// Called on the shard, on its new thread, when this code has trapped or exceeded `blockingTimeLimit`.
     func lost(_ loss: ThreadLoss, isTurn: Bool)
 }
 

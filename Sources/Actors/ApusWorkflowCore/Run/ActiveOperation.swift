@@ -61,7 +61,7 @@ package struct ActiveOperation: Hashable, Sendable {
 
 extension RunCore {
     /// Clears the record's open operations and diagnosis, which older format versions cannot store.
-    package mutating func forgetOpenOperations() {
+    package mutating func clearOpenOperations() {
         (record.openOperations, record.diagnosis) = ([], RunDiagnosis())
     }
 

@@ -36,7 +36,7 @@ struct RunActivity {
         steps: [RunCore.Ticket: StepProgress], waits: [RunCore.Ticket: RunCore.Wait],
         forks: [WorkflowCore.Node: Fork], history: WorkflowCore
     ) {
-        since = history.passedAt()
+        since = history.replayTime()
         let activeBranches = Self.activeBranches(steps, waits)
         if let main = activeBranches.first {
             (status, since) = (Self.status(of: main), Self.start(of: main))

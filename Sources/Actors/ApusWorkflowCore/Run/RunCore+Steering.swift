@@ -15,9 +15,9 @@ extension RunCore {
         /// The cancellation must compensate steps first.
         case compensateFirst
         /// The command changes nothing, for this reason.
-        case nothingToDo(String)
+        case noChange(String)
         /// A step that cannot be retried is running, and must not be interrupted.
-        case notNow(step: HistoryPath)
+        case stepInProgress(step: HistoryPath)
         case impossible(String)
     }
 
@@ -25,13 +25,13 @@ extension RunCore {
         let status = record.status
         switch command {
         case .pause where status.hasEnded || status.isSuspended:
-            return .nothingToDo("the run is \(status.name) and cannot be paused")
+            return .noChange("the run is \(status.name) and cannot be paused")
         case .resume:
-            return status == .paused ? .perform : .nothingToDo("the run is \(status.name), not paused")
+            return status == .paused ? .perform : .noChange("the run is \(status.name), not paused")
         case .rewind where record.lineage.rewinds.count >= RunLineage.rewindsMax:
             return .impossible(
                 "the run has reached the limit of \(RunLineage.rewindsMax) rewinds; restart it instead")
-        case .pause, .rewind, .restart: return onlyAttempt.map { .notNow(step: $0) } ?? .perform
+        case .pause, .rewind, .restart: return runningUnretryableStep.map { .stepInProgress(step: $0) } ?? .perform
         case .cancel(let rollback): return verdictOnCancel(rollback: rollback)
         case .cancelByRun(let rollback):
             let verdict = verdictOnCancel(rollback: rollback)
@@ -42,13 +42,13 @@ extension RunCore {
 
     private func verdictOnCancel(rollback: Bool) -> Verdict {
         let status = record.status
-        guard !status.hasEnded else { return .nothingToDo("the run is already \(status.name)") }
+        guard !status.hasEnded else { return .noChange("the run is already \(status.name)") }
         // A run that is paused or stalled during its rollback can still be cancelled without compensation.
         if record.pendingCommand == nil, let failure = unwinding ?? record.failure,
             rollback || !status.isSuspended
         {
             let cause = failure.isCancellation ? "was cancelled" : "has failed"
-            return .nothingToDo("the run \(cause) and is already being rolled back")
+            return .noChange("the run \(cause) and is already being rolled back")
         }
         guard rollback, !history.rollbacks(under: .root).isEmpty else { return .perform }
         guard status == .stalled else { return .compensateFirst }

@@ -72,7 +72,7 @@ extension RunCore {
             _ = wait(for: .retry, at: step.scope, until: step.retryAt, as: ticket)
             return .wait(nil)
         }
-        if step.isOnlyAttempt {
+        if step.isSingleAttempt {
             // A single-attempt step records its start, so a recorded attempt here means that it was
             // interrupted.
             guard step.countedAttempts == 0 else { return failAfterCrash(ticket, at: time) }
@@ -197,7 +197,7 @@ extension RunCore {
 
     /// Sets the timeout of the running attempt. A deadline never moves to an earlier time.
     /// - Parameter heartbeat: when the attempt last reported progress; nil counts from its start.
-    package mutating func limitAttempt(
+    package mutating func setAttemptTimeout(
         _ ticket: Ticket, to limit: Duration, since heartbeat: Timestamp? = nil
     ) {
         guard let step = steps[ticket], step.phase == .running else { return }
@@ -293,7 +293,7 @@ extension RunCore {
 
     /// Removes the compensations of interrupted steps whose effect never began.
     /// - Returns: the sequence numbers of the entries to delete.
-    package mutating func removeNeedlessRollbacks(under scope: Node) -> [UInt64] {
+    package mutating func removeUnusedRollbacks(under scope: Node) -> [UInt64] {
         tickets(under: scope).flatMap { ticket -> [UInt64] in
             guard let node = steps[ticket]?.node,
                 case .step(.retrying, attempts: 0, _, _)? = history.recorded(at: node),
@@ -313,13 +313,13 @@ extension RunCore {
     ) -> HistoryOperation? {
         var step = step
         switch step.phase {
-        case .running where isFinal || !step.isOnlyAttempt:
+        case .running where isFinal || !step.isSingleAttempt:
             step.note(
                 FailureRecord(
                     type: FailureRecord.interrupted,
                     message: "the node abandoned attempt \(step.attempts); its outcome is unknown"),
                 at: time)
-            if step.isOnlyAttempt { return step.operation(.started) }
+            if step.isSingleAttempt { return step.operation(.started) }
             step.interruptions += 1
         case .held, .committing:
             // The history records a started attempt, but the effect did not run.
@@ -334,7 +334,7 @@ extension RunCore {
     package var hasUnreachedCrashSite: Bool {
         guard history.hasUncountedCrash else { return false }
         let waitingForForks = Set(forks.keys.map { history.branch(of: $0).index })
-        return history.trunk.crashes > 0 && !waitingForForks.contains(0)
+        return history.rootProgress.crashes > 0 && !waitingForForks.contains(0)
             || history.branches.contains { $0.value.crashes > 0 && !waitingForForks.contains($0.key) }
     }
 
@@ -342,7 +342,7 @@ extension RunCore {
     package var attempts: Int { steps.values.count { $0.phase == .running } }
 
     /// The path of a running step that cannot be retried, if there is one.
-    package var onlyAttempt: HistoryPath? {
-        steps.values.first { $0.phase == .running && $0.isOnlyAttempt }.map { history.path(of: $0.node) }
+    package var runningUnretryableStep: HistoryPath? {
+        steps.values.first { $0.phase == .running && $0.isSingleAttempt }.map { history.path(of: $0.node) }
     }
 }

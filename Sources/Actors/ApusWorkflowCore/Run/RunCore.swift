@@ -64,7 +64,7 @@ package struct RunCore: ~Copyable, Sendable {
     /// Creates a new run.
     package init(startedAt time: Timestamp) {
         record = RunRecord(status: .running, since: time.rawValue, startedAt: time.rawValue)
-        history = record.emptyCore
+        history = record.emptyHistory
         (isDue, isQuarantined, isChanged) = (false, false, true)
     }
 
@@ -74,7 +74,7 @@ package struct RunCore: ~Copyable, Sendable {
         if wake == .interrupted, !record.status.hasEnded { self.record.crashWakes += 1 }
         isDue = wake != .interrupted
         isQuarantined = record.status == .stalled && wake == .never
-        history = record.emptyCore
+        history = record.emptyHistory
         history.noteCrashes(self.record.crashWakes)
         followsCrash = self.record.crashWakes > 0
     }
@@ -135,7 +135,7 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Replaces the history and resets the replay state.
     package mutating func restore(_ entries: [HistoryEntry]) {
-        history = record.emptyCore
+        history = record.emptyHistory
         history.restore(all: entries)
         history.noteCrashes(record.crashWakes)
     }
@@ -147,7 +147,7 @@ package struct RunCore: ~Copyable, Sendable {
         for goal: Wait.Goal, at node: Node, until deadline: UInt64?, as ticket: Ticket? = nil
     ) -> Ticket {
         let ticket = ticket ?? newTicket()
-        let since = history.passedAt(in: history.branch(of: node))
+        let since = history.replayTime(in: history.branch(of: node))
         waits[ticket] = Wait(goal: goal, node: node, since: since, deadline: deadline)
         history.resetCrashCount(at: node)
         if followsCrash, steps.isEmpty, isWaiting { followsCrash = false }
@@ -332,7 +332,7 @@ extension RunCore {
     /// Sets the digest of the run's input, before the run has a history.
     package mutating func digest(input: [UInt8]) {
         record.inputDigest = InputDigest.empty.adding(input)
-        history = record.emptyCore
+        history = record.emptyHistory
     }
 
     /// Applies the history changes of a recovery or rewind, and resumes the run.

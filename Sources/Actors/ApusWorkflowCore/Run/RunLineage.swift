@@ -31,7 +31,7 @@ package struct RunLineage: Hashable, Sendable {
     package init() {}
 
     /// The previous run's lineage, from which that run's idempotency keys are derived.
-    package var ofPrevious: RunLineage {
+    package var previousLineage: RunLineage {
         var lineage = RunLineage()
         lineage.restarts = restarts - min(restarts, 1)
         lineage.rewinds = previous?.rewinds ?? []

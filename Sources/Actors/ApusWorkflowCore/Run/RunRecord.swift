@@ -84,7 +84,7 @@ package struct RunRecord: Hashable, Sendable {
     }
 
     /// An empty history for this run.
-    package var emptyCore: WorkflowCore {
+    package var emptyHistory: WorkflowCore {
         WorkflowCore(startedAt: startedAt, from: lineage.nextSequence, input: inputDigest)
     }
 

@@ -54,7 +54,7 @@ package struct StepProgress: Hashable, Sendable {
             (self.attempts, self.failures, self.startedAt) = (attempts, failures, startedAt)
             if case .retrying(let time, let cutOff) = state { (retryAt, interruptions) = (time, cutOff) }
             // For a retryable step, `noteCrash` counts the interrupted attempt.
-            if state == .started, !isOnlyAttempt { self.attempts -= min(1, attempts) }
+            if state == .started, !isSingleAttempt { self.attempts -= min(1, attempts) }
         default: break
         }
     }
@@ -63,10 +63,10 @@ package struct StepProgress: Hashable, Sendable {
     package var countedAttempts: UInt64 { attempts - min(attempts, interruptions) }
     var isExhausted: Bool { retry.isExhausted(after: countedAttempts) }
     /// Whether the step may be attempted only once, regardless of the outcome.
-    package var isOnlyAttempt: Bool { retry.retries == 0 }
+    package var isSingleAttempt: Bool { retry.retries == 0 }
 
     /// Whether the start of the next attempt must be durable before the effect runs.
-    var recordsStart: Bool { isOnlyAttempt || (compensatesFailure || isRenamed) && attempts == 0 }
+    var recordsStart: Bool { isSingleAttempt || (compensatesFailure || isRenamed) && attempts == 0 }
 
     /// Returns the history operation for this step in the given state.
     func operation(_ state: StepState, attempts: UInt64? = nil) -> HistoryOperation {

@@ -39,7 +39,7 @@ struct ImageMessages {
 
     private var held: [TakenMessage] {
         guard let run, !run.status.hasEnded else { return [] }
-        var core = run.emptyCore
+        var core = run.emptyHistory
         core.restore(all: history.filter { $0.sequence >= run.lineage.firstSequence })
         return HeldMessages(in: core).all
     }

@@ -22,7 +22,7 @@ extension Deployment {
             if let failure { throw Violation("a node keeps running", failure) }
             var (activity, served) = (HostActivity(), 0)
             for host in hosts {
-                host.clockMoved()
+                host.clockDidAdvance()
                 activity.add(await host.activity())
                 served += await host.committedPartitionCount()
             }

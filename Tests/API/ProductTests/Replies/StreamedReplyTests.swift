@@ -203,7 +203,7 @@ private struct Checks {
         let hanging = Task { [wire] in try await wire.send("GET radio/timeout/request/hang") }
         try await awaitRunning(2)
         deployment.clock.advance(by: .seconds(61))
-        for host in deployment.hosts { host.clockMoved() }
+        for host in deployment.hosts { host.clockDidAdvance() }
         #expect(try await hanging.value.status == 504)
         for _ in 0..<100 { #expect(try await open.next() != nil) }
     }

@@ -351,7 +351,7 @@ import WorkflowTrials
             try await node.create("a")
             try await node.expect("a", "stalled")
             await #expect(throws: ActorError.self) { try await node.override(#"{"concurrency":2}"#) }
-            #expect(node.store.namedSpaces.isDisjoint(with: [.claim, .limit]))
+            #expect(node.store.usedSpaces.isDisjoint(with: [.claim, .limit]))
             node.store.formatVersion = .current
             node.clock.advance(by: .seconds(5))
             try await node.expect("a", "completed")

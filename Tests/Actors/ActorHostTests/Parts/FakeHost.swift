@@ -90,7 +90,7 @@ final class FakeHost: TurnHost {
         return call
     }
 
-    func lookUp(_ call: FakeRequest) -> DeduplicationPart.Repetition {
+    func lookUp(_ call: FakeRequest) -> DeduplicationPart.DuplicateCheck {
         let running = parts.actions.runningRequest(withKeyOf: call.open.request)
         return parts.deduplication.replyIfDuplicate(call.open, running: running, self)
     }
@@ -135,7 +135,7 @@ final class FakeHost: TurnHost {
     func whenCommitted(_ then: @escaping () -> Void) { gate.append(then) }
     func touch() {}
     func deadlinesChanged() { parts.refreshTimes() }
-    func inNextRound(_ body: @escaping () -> Void) { nextRound.append(body) }
+    func scheduleNextRound(_ body: @escaping () -> Void) { nextRound.append(body) }
     func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { counters[keyPath: counter] += 1 }
     func enter<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
 }
@@ -169,7 +169,7 @@ extension FakeHost: ActionHost, ScheduleHost {
     }
 
     func prepareOwnRequest(
-        _ request: ActorRequest, scheduledAt: Timestamp, workName: [UInt8]?,
+        _ request: ActorRequest, scheduledAt: Timestamp, workID: [UInt8]?,
         done: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> () -> Void {
         { self.ownRequests.append((request, done)) }

@@ -13,7 +13,7 @@ extension FakeHost: StreamingHost {
     func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
         // The test uses only one thread.
         nonisolated(unsafe) let (host, body) = (self, body)
-        return { value in host.inNextRound { body(value) } }
+        return { value in host.scheduleNextRound { body(value) } }
     }
 }
 

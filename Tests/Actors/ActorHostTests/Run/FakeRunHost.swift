@@ -128,7 +128,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     func recordPendingIfUnsafe() {}
     func enqueue(_ job: consuming ExecutorJob) { executor.enqueue(UnownedJob(job), of: self) }
     func describe(isTurn: Bool) -> String { "the run" }
-    func holdMax(isTurn: Bool) -> Duration? { nil }
+    func blockingTimeLimit(isTurn: Bool) -> Duration? { nil }
     func lost(_ loss: ThreadLoss, isTurn: Bool) { events.append("lost") }
 
     func report(_ event: RunEvent) {
@@ -195,7 +195,7 @@ extension FakeRunHost {
     }
     func touch() {}
     func deadlinesChanged() {}
-    func inNextRound(_ body: @escaping () -> Void) { base.inNextRound(body) }
+    func scheduleNextRound(_ body: @escaping () -> Void) { base.scheduleNextRound(body) }
     func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { base.count(counter) }
     func enter<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
     func checkRoom(for messages: [ActorMessage]) throws(ActorError) { try base.checkRoom(for: messages) }

@@ -19,7 +19,7 @@ package struct MessageBatch: Hashable, Sendable {
     package static let version: UInt8 = 1
     package static let messagesMax = 256
     /// The target size. A batch ends with the message that reaches it.
-    package static let bytesWanted = 1 << 20
+    package static let targetByteCount = 1 << 20
 
     package var source: PartitionID
     package var destination: PartitionID

@@ -166,7 +166,7 @@ package struct OutboxCore: Sendable {
             var bytes = 0
             for entry in state.entries {
                 guard entry.position <= committed, messages.count < MessageBatch.messagesMax,
-                    bytes < MessageBatch.bytesWanted
+                    bytes < MessageBatch.targetByteCount
                 else { break }
                 messages.append(entry.message)
                 bytes += entry.message.byteCount
